@@ -30,7 +30,7 @@ pub const ACL: &[CommandSpec] = &[container("acl", -2)
             .complexity("O(N), N = patterns")
             .args(&[USERNAME, Arg::string("command"), Arg::string("arg").optional().multiple()]),
         row("genpass", -2, NOSCRIPT_ANY_STATE, AclOp::Genpass)
-            .doc("6.0.0", "Makes a password that nobody can guess.")
+            .doc("6.0.0", "Generates a random password.")
             .args(&[Arg::integer("bits").optional()]),
         row("getuser", 3, ADMIN, AclOp::Getuser)
             .doc("6.0.0", "Describes a user.")
@@ -42,13 +42,13 @@ pub const ACL: &[CommandSpec] = &[container("acl", -2)
             .args(&[USERNAME]),
         CommandSpec::help("acl", "Lists the ACL subcommands.", "6.0.0"),
         row("list", 2, ADMIN, AclOp::List)
-            .doc("6.0.0", "Lists all users as lines of a file.")
+            .doc("6.0.0", "Lists all users with their rules, in the format of an ACL file.")
             .complexity("O(N), N = users"),
         row("load", 2, ADMIN, AclOp::Load)
             .doc("6.0.0", "Reads the users from the file that `aclfile` names.")
             .complexity("O(N), N = users"),
         row("log", -2, ADMIN, AclOp::Log)
-            .doc("6.0.0", "Tells what was refused lately, and to whom.")
+            .doc("6.0.0", "Lists the commands and logins that were refused recently.")
             .complexity("O(N), N = entries")
             .history(&[("7.2.0", "tells the number of an entry, and when it was made and changed")])
             .args(&[Arg::one_of("operation", &[Arg::integer("count"), Arg::pure_token("reset", "RESET")])
@@ -58,7 +58,7 @@ pub const ACL: &[CommandSpec] = &[container("acl", -2)
             .complexity("O(N), N = users")
             .tips(ALL_NODES),
         row("setuser", -3, ADMIN, AclOp::Setuser)
-            .doc("6.0.0", "Makes a user, or changes what one may do.")
+            .doc("6.0.0", "Creates a user, or changes the rules of a user.")
             .complexity("O(N), N = rules")
             .history(&[
                 ("6.2.0", "takes patterns of channels"),
@@ -70,5 +70,5 @@ pub const ACL: &[CommandSpec] = &[container("acl", -2)
             .doc("6.0.0", "Lists the names of all users.")
             .complexity("O(N), N = users"),
         row("whoami", 2, NOSCRIPT_ANY_STATE, AclOp::Whoami)
-            .doc("6.0.0", "Answers whose rights this connection has."),
+            .doc("6.0.0", "Returns the name of this connection's user."),
     ])];

@@ -54,7 +54,7 @@ const SEARCH_OPTIONS: Arg = Arg::one_of(
 /// Commands on arrays, by name.
 pub const ARRAY: &[CommandSpec] = &[
     data("arcount", 2, array::arcount, READ.fast())
-        .doc("8.8.0", "Answers how many elements an array has.")
+        .doc("8.8.0", "Returns the number of elements in an array.")
         .args(&[KEY]),
     data("ardel", -3, array::ardel, DELETE.fast())
         .doc("8.8.0", "Removes elements from an array by their indexes.")
@@ -68,7 +68,7 @@ pub const ARRAY: &[CommandSpec] = &[
         .doc("8.8.0", "Reads an element of an array.")
         .args(&[KEY, INDEX]),
     data("argetrange", 4, array::argetrange, READ)
-        .doc("8.8.0", "Reads all places of a range of an array, used or not.")
+        .doc("8.8.0", "Returns a range of an array, with nil for each unused index.")
         .complexity("O(N), N = places of the range")
         .args(&[KEY, START, END]),
     data("argrep", -6, array::argrep, READ)
@@ -80,7 +80,7 @@ pub const ARRAY: &[CommandSpec] = &[
         .complexity("O(1), with FULL O(N), N = slices")
         .args(&[KEY, Arg::pure_token("full", "FULL").optional()]),
     data("arinsert", -3, array::arinsert, WRITE.fast())
-        .doc("8.8.0", "Adds elements to an array, behind the last that was added so.")
+        .doc("8.8.0", "Inserts elements into an array at its insert index, and advances that index.")
         .complexity("O(N), N = elements given")
         .args(&[KEY, VALUES]),
     data("arlastitems", -3, array::arlastitems, READ)
@@ -88,7 +88,7 @@ pub const ARRAY: &[CommandSpec] = &[
         .complexity("O(N), N = elements asked for")
         .args(&[KEY, Arg::integer("count"), Arg::pure_token("rev", "REV").optional()]),
     data("arlen", 2, array::arlen, READ.fast())
-        .doc("8.8.0", "Answers the greatest index of an array and one more.")
+        .doc("8.8.0", "Returns the length of an array, which is its highest index plus 1.")
         .args(&[KEY]),
     data("armget", -3, array::armget, READ.fast())
         .doc("8.8.0", "Reads several elements of an array.")
@@ -99,14 +99,14 @@ pub const ARRAY: &[CommandSpec] = &[
         .complexity("O(N), N = elements given")
         .args(&[KEY, Arg::block("data", &[INDEX, Arg::string("value")]).multiple()]),
     data("arnext", 2, array::arnext, READ.fast())
-        .doc("8.8.0", "Answers the index that ARINSERT takes next.")
+        .doc("8.8.0", "Returns the index that the next ARINSERT will use.")
         .args(&[KEY]),
     data("arop", -5, array::arop, READ)
-        .doc("8.8.0", "Computes one answer from the elements of a range.")
+        .doc("8.8.0", "Computes a sum, minimum, count or similar result over a range of an array.")
         .complexity("O(N), N = elements in the range")
         .args(&[KEY, START, END, OPERATION]),
     data("arring", -4, array::arring, WRITE)
-        .doc("8.8.0", "Adds elements to an array that keeps so many of the latest.")
+        .doc("8.8.0", "Adds elements to a ring buffer that keeps the latest `size` elements.")
         .complexity("O(N), N = elements given; with another size also those there")
         .args(&[KEY, Arg::integer("size"), VALUES]),
     data("arscan", -4, array::arscan, READ)
@@ -114,10 +114,10 @@ pub const ARRAY: &[CommandSpec] = &[
         .complexity("O(N), N = elements in the range")
         .args(&[KEY, START, END, LIMIT]),
     data("arseek", 3, array::arseek, SEEK.fast())
-        .doc("8.8.0", "Chooses the index that ARINSERT takes next.")
+        .doc("8.8.0", "Sets the index that the next ARINSERT will use.")
         .args(&[KEY, INDEX]),
     data("arset", -4, array::arset, WRITE.fast())
-        .doc("8.8.0", "Sets elements of an array from an index on.")
+        .doc("8.8.0", "Sets consecutive elements of an array, starting at an index.")
         .complexity("O(N), N = elements given")
         .args(&[KEY, INDEX, VALUES]),
 ];

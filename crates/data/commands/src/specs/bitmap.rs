@@ -14,7 +14,7 @@ const GET_BLOCK: Arg = Arg::block("get-block", &[Arg::string("encoding"), OFFSET
 /// Commands on bitmaps, by name.
 pub const BITMAP: &[CommandSpec] = &[
     data("bitcount", -2, bitmap::bitcount, READ)
-        .doc("2.6.0", "Counts the bits that are one, over the whole string or a part of it.")
+        .doc("2.6.0", "Counts the bits that are set, in the whole string or in a range.")
         .complexity("O(N), N = bytes looked at")
         .history(&[("7.0.0", "the range can be given in bits")])
         .args(&[
@@ -78,7 +78,7 @@ pub const BITMAP: &[CommandSpec] = &[
     data("bitop", -4, bitmap::bitop, WRITE)
         .keys(&[KeySpec::range(OW_UPDATE, 2, 0, 1), KeySpec::range(RO_ACCESS, 3, -1, 1)])
         .propagate(Propagate::Effects)
-        .doc("2.6.0", "Combines strings bit by bit and stores the outcome.")
+        .doc("2.6.0", "Combines strings bit by bit and stores the result.")
         .complexity("O(N), N = length of the longest input")
         .history(&[("8.2.0", "operations `DIFF`, `DIFF1`, `ANDOR` and `ONE`")])
         .args(&[
@@ -99,7 +99,7 @@ pub const BITMAP: &[CommandSpec] = &[
             Arg::key("key", 1).multiple(),
         ]),
     data("bitpos", -3, bitmap::bitpos, READ)
-        .doc("2.8.7", "Finds the first bit with the wanted value.")
+        .doc("2.8.7", "Finds the first bit that is 0, or the first that is 1.")
         .complexity("O(N), N = bytes looked at")
         .history(&[("7.0.0", "the range can be given in bits")])
         .args(&[
@@ -117,6 +117,6 @@ pub const BITMAP: &[CommandSpec] = &[
         ]),
     data("getbit", 3, bitmap::getbit, READ.fast()).doc("2.2.0", "Reads one bit.").args(&[KEY, OFFSET]),
     data("setbit", 4, bitmap::setbit, WRITE)
-        .doc("2.2.0", "Writes one bit, growing the string as needed, and answers the old one.")
+        .doc("2.2.0", "Sets one bit and returns its old value. The string grows as needed.")
         .args(&[KEY, OFFSET, Arg::integer("value")]),
 ];

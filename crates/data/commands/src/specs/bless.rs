@@ -28,13 +28,13 @@ pub const BLESS: &[CommandSpec] = &[container("bless", -2)
             .flags(Flags::READONLY.with(Flags::FAST))
             .categories(Categories::KEYSPACE)
             .keys(&[KeySpec::range(KeyFlags::RO, 2, 0, 1)])
-            .doc("8.12.0", "Answers what a key is protected from.")
+            .doc("8.12.0", "Shows whether a key is protected from eviction.")
             .args(&[KEY]),
         CommandSpec::help("bless", "Lists the BLESS subcommands.", "8.12.0"),
         data("scan", -4, generic::bless_scan, CommandSpec::EMPTY)
             .flags(Flags::READONLY.with(internal::ALL_PARTITIONS).with(internal::WALKS))
             .categories(Categories::KEYSPACE)
-            .doc("8.12.0", "Walks over the protected keys of the database.")
+            .doc("8.12.0", "Iterates over the protected keys of the database.")
             .complexity("O(1) per call, O(N) for the whole walk, N = keys")
             .args(&[Arg::integer("cursor"), FLAG, Arg::integer("count").token("COUNT").optional()])
             .tips(&["nondeterministic_output", "request_policy:special", "response_policy:special"]),

@@ -13,14 +13,14 @@ const ITEM: Arg = Arg::string("item");
 pub const BLOOM: &[CommandSpec] = &[
     data("bf.add", 3, bloom::add, WRITE)
         .element(2)
-        .doc("8.0.0", "Adds an item to a Bloom filter, made if missing.")
+        .doc("8.0.0", "Adds an item to a Bloom filter. Creates the filter if needed.")
         .complexity("O(k), k = hashes of an item")
         .args(&[KEY, ITEM]),
     data("bf.card", 2, bloom::card, READ.fast())
         .doc("8.0.0", "Counts the items of a Bloom filter.")
         .args(&[KEY]),
     data("bf.debug", 2, bloom::debug, READ)
-        .doc("8.0.0", "Shows what the layers of a Bloom filter are like.")
+        .doc("8.0.0", "Describes each layer of a Bloom filter.")
         .complexity("O(N), N = layers")
         .system()
         .args(&[KEY]),
@@ -47,7 +47,7 @@ pub const BLOOM: &[CommandSpec] = &[
         ]),
     data("bf.insert", -4, bloom::insert, WRITE)
         .propagate(Propagate::Effects)
-        .doc("8.0.0", "Adds items to a Bloom filter, made with these settings if missing.")
+        .doc("8.0.0", "Adds items to a Bloom filter. Creates it with these settings if needed.")
         .complexity("O(k * N), k = hashes of an item, N = items")
         .args(&[
             KEY,
@@ -59,16 +59,16 @@ pub const BLOOM: &[CommandSpec] = &[
             Arg::string("item").token("ITEMS").multiple(),
         ]),
     data("bf.load", 3, bloom::load, WRITE)
-        .doc("8.0.0", "Restores a Bloom filter as Valkey's append-only files have it.")
+        .doc("8.0.0", "Restores a Bloom filter. Valkey writes this command to append-only files.")
         .complexity("O(N), N = bytes of the filter")
         .args(&[KEY, Arg::string("dump")]),
     data("bf.loadchunk", 4, bloom::loadchunk, WRITE)
-        .doc("8.0.0", "Restores a Bloom filter from a part that `BF.SCANDUMP` answered.")
+        .doc("8.0.0", "Restores a Bloom filter from a chunk that `BF.SCANDUMP` returned.")
         .complexity("O(N), N = bytes of the part")
         .args(&[KEY, Arg::integer("iterator"), Arg::string("data")]),
     data("bf.madd", -3, bloom::madd, WRITE)
         .propagate(Propagate::Effects)
-        .doc("8.0.0", "Adds items to a Bloom filter, made if missing.")
+        .doc("8.0.0", "Adds items to a Bloom filter. Creates the filter if needed.")
         .complexity("O(k * N), k = hashes of an item, N = items")
         .args(&[KEY, ITEM.multiple()]),
     data("bf.mexists", -3, bloom::mexists, READ)
@@ -77,7 +77,7 @@ pub const BLOOM: &[CommandSpec] = &[
         .args(&[KEY, ITEM.multiple()]),
     data("bf.reserve", -4, bloom::reserve, WRITE.fast())
         .propagate(Propagate::Effects)
-        .doc("8.0.0", "Makes a Bloom filter.")
+        .doc("8.0.0", "Creates a Bloom filter.")
         .args(&[
             KEY,
             Arg::double("error_rate"),
@@ -86,7 +86,7 @@ pub const BLOOM: &[CommandSpec] = &[
             Arg::pure_token("nonscaling", "NONSCALING").optional(),
         ]),
     data("bf.scandump", 3, bloom::scandump, READ)
-        .doc("8.0.0", "Answers a part of a Bloom filter, to restore it elsewhere.")
+        .doc("8.0.0", "Returns one chunk of a Bloom filter, for `BF.LOADCHUNK`.")
         .complexity("O(N), N = bytes of the part")
         .args(&[KEY, Arg::integer("iterator")]),
 ];

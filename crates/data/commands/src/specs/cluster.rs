@@ -33,7 +33,7 @@ pub const CLUSTER: &[CommandSpec] = &[
     server("asking", 1, ServerOp::Connection(ConnectionOp::Asking))
         .flags(Flags::FAST)
         .categories(Categories::CONNECTION)
-        .doc("3.0.0", "Lets the next command touch a slot that is on its way here."),
+        .doc("3.0.0", "Lets the next command use a slot that this node is importing."),
     container("cluster", -2)
         .doc("3.0.0", "Groups the commands about the nodes of a deployment.")
         .subcommands(SUBCOMMANDS),
@@ -41,7 +41,7 @@ pub const CLUSTER: &[CommandSpec] = &[
         .flags(Flags::READONLY)
         .categories(Categories::KEYSPACE)
         .keys(&[key(KeyFlags::NOT_KEY)])
-        .doc("9.1.0", "Walks over the keys of all nodes, a few per call.")
+        .doc("9.1.0", "Iterates over the keys of all nodes.")
         .complexity("O(1) per call, O(N) for the whole walk, N = keys")
         .args(&[
             Arg::string("cursor"),
@@ -54,30 +54,30 @@ pub const CLUSTER: &[CommandSpec] = &[
     server("readonly", 1, ServerOp::Connection(ConnectionOp::Readonly))
         .flags(ANY_STATE.with(Flags::FAST))
         .categories(Categories::CONNECTION)
-        .doc("3.0.0", "Lets a node that is not the primary answer reads of this connection."),
+        .doc("3.0.0", "Lets a replica answer this connection's reads itself."),
     server("readwrite", 1, ServerOp::Connection(ConnectionOp::Readwrite))
         .flags(ANY_STATE.with(Flags::FAST))
         .categories(Categories::CONNECTION)
-        .doc("3.0.0", "Has the primary answer reads of this connection again."),
+        .doc("3.0.0", "Undoes READONLY, so that the primary answers this connection's reads."),
 ];
 
 const SUBCOMMANDS: &[CommandSpec] = &[
     change("addslots", -3, ClusterOp::Addslots)
-        .doc("3.0.0", "Gives slots that nobody has to this node's shard.")
+        .doc("3.0.0", "Assigns unassigned slots to this node's shard.")
         .complexity("O(N), N = slots")
         .args(&[SLOT.multiple()]),
     change("addslotsrange", -4, ClusterOp::Addslotsrange)
-        .doc("7.0.0", "Gives ranges of slots that nobody has to this node's shard.")
+        .doc("7.0.0", "Assigns ranges of unassigned slots to this node's shard.")
         .complexity("O(N), N = slots")
         .args(RANGES),
     change("bumpepoch", 2, ClusterOp::Bumpepoch)
-        .doc("3.0.0", "Answers the epoch of this node's shard, which is the newest always.")
+        .doc("3.0.0", "Returns the epoch of this node's shard. The epoch never needs raising.")
         .tips(NONDETERMINISTIC),
     change("cancelslotmigrations", 2, ClusterOp::Cancelslotmigrations)
-        .doc("9.0.0", "Ends moves of slots that are under way; what has moved stays there.")
+        .doc("9.0.0", "Cancels running slot migrations. Slots that have moved do not move back.")
         .complexity("O(N), N = moves"),
     view("count-failure-reports", 3, ClusterOp::CountFailureReports)
-        .doc("3.0.0", "Counts the nodes that miss another.")
+        .doc("3.0.0", "Counts the nodes that cannot reach the given node.")
         .complexity("O(N), N = nodes")
         .args(&[NODE_ID])
         .flags(Flags::ADMIN.with(Flags::STALE)),
@@ -86,15 +86,15 @@ const SUBCOMMANDS: &[CommandSpec] = &[
         .doc("3.0.0", "Counts the keys in a slot.")
         .args(&[SLOT]),
     change("delslots", -3, ClusterOp::Delslots)
-        .doc("3.0.0", "Takes slots from their shard; nobody has them then.")
+        .doc("3.0.0", "Removes slots from their shard, which leaves them unassigned.")
         .complexity("O(N), N = slots")
         .args(&[SLOT.multiple()]),
     change("delslotsrange", -4, ClusterOp::Delslotsrange)
-        .doc("7.0.0", "Takes ranges of slots from their shard; nobody has them then.")
+        .doc("7.0.0", "Removes ranges of slots from their shard, which leaves them unassigned.")
         .complexity("O(N), N = slots")
         .args(RANGES),
     change("failover", -2, ClusterOp::Failover)
-        .doc("3.0.0", "Makes the node that is asked the primary, as planned.")
+        .doc("3.0.0", "Makes this replica the primary, in a planned handover.")
         .args(&[Arg::one_of(
             "options",
             &[Arg::pure_token("force", "FORCE"), Arg::pure_token("takeover", "TAKEOVER")],
@@ -112,18 +112,18 @@ const SUBCOMMANDS: &[CommandSpec] = &[
                 .optional(),
         ]),
     change("flushslots", 2, ClusterOp::Flushslots)
-        .doc("3.0.0", "Takes all slots from this node's shard, which must have no keys."),
+        .doc("3.0.0", "Removes all slots from this node's shard, which must have no keys."),
     change("forget", 3, ClusterOp::Forget)
         .doc("3.0.0", "Removes a node that is gone for good.")
         .args(&[NODE_ID]),
     data("getkeysinslot", 4, slots::keys, CommandSpec::EMPTY)
         .flags(READS_SLOT)
-        .doc("3.0.0", "Answers names of keys in a slot.")
+        .doc("3.0.0", "Returns the names of keys in a slot.")
         .complexity("O(N), N = keys")
         .args(&[SLOT, Arg::integer("count")])
         .tips(NONDETERMINISTIC),
     change("getslotmigrations", 2, ClusterOp::Getslotmigrations)
-        .doc("9.0.0", "Tells how far moves of slots from this node are.")
+        .doc("9.0.0", "Shows the progress of slot migrations from this node.")
         .complexity("O(N), N = moves"),
     view("help", 2, ClusterOp::Help)
         .doc("5.0.0", "Lists the CLUSTER subcommands.")
@@ -132,7 +132,7 @@ const SUBCOMMANDS: &[CommandSpec] = &[
     view("info", 2, ClusterOp::Info)
         .doc("3.0.0", "Tells whether all slots are served, and by how many nodes."),
     view("keyslot", 3, ClusterOp::Keyslot)
-        .doc("3.0.0", "Answers the slot of a key.")
+        .doc("3.0.0", "Returns the slot of a key.")
         .complexity("O(N), N = bytes")
         .args(&[Arg::string("key")])
         .tips(&[]),
@@ -148,7 +148,7 @@ const SUBCOMMANDS: &[CommandSpec] = &[
             Arg::integer("cluster-bus-port").optional().since("4.0.0"),
         ]),
     change("migrateslots", -4, ClusterOp::Migrateslots)
-        .doc("9.0.0", "Moves slots of this node to other primaries, each slot as a whole.")
+        .doc("9.0.0", "Moves slots of this node to other primaries. Each slot moves atomically.")
         .complexity("O(N), N = keys")
         .args(&[Arg::block(
             "migration-group",
@@ -161,7 +161,7 @@ const SUBCOMMANDS: &[CommandSpec] = &[
         )
         .multiple()]),
     change("migration", -4, ClusterOp::Migration)
-        .doc("8.4.0", "Has slots of another primary move to this one, tells how far that is, or ends it.")
+        .doc("8.4.0", "Starts, shows or cancels an import of slots from another primary.")
         .complexity("O(N), N = slots")
         .args(&[Arg::one_of(
             "subcommand",
@@ -171,11 +171,10 @@ const SUBCOMMANDS: &[CommandSpec] = &[
                 Arg::one_of("status", TASKS).token("STATUS"),
             ],
         )]),
-    view("myid", 2, ClusterOp::Myid).doc("3.0.0", "Answers the id of the node that is asked.").tips(&[]),
-    view("myshardid", 2, ClusterOp::Myshardid)
-        .doc("7.2.0", "Answers the id of the shard that the node holds a copy of."),
+    view("myid", 2, ClusterOp::Myid).doc("3.0.0", "Returns the id of this node.").tips(&[]),
+    view("myshardid", 2, ClusterOp::Myshardid).doc("7.2.0", "Returns the id of this node's shard."),
     view("nodes", 2, ClusterOp::Nodes)
-        .doc("3.0.0", "Lists the nodes as the file of Redis Cluster does.")
+        .doc("3.0.0", "Lists the nodes in the format of Redis Cluster's `nodes.conf`.")
         .complexity("O(N), N = nodes"),
     view("replicas", 3, ClusterOp::Replicas)
         .doc("5.0.0", "Lists the replicas of a primary.")
@@ -183,10 +182,10 @@ const SUBCOMMANDS: &[CommandSpec] = &[
         .args(&[NODE_ID])
         .flags(Flags::ADMIN.with(Flags::STALE)),
     change("replicate", -3, ClusterOp::Replicate)
-        .doc("3.0.0", "Has this node hold a copy of another's shard, or begin one of its own.")
+        .doc("3.0.0", "Makes this node a replica in another node's shard, or starts a new shard.")
         .args(&[Arg::one_of("primary", &[NODE_ID, Arg::pure_token("no-one", "NO ONE")])]),
     change("reset", -2, ClusterOp::Reset)
-        .doc("3.0.0", "Has a node that came with data of its own take the deployment's instead.")
+        .doc("3.0.0", "Lets a node that joined with its own data replace them with the deployment's.")
         .complexity("O(N), N = keys")
         .args(&[Arg::one_of(
             "reset-type",
@@ -195,12 +194,12 @@ const SUBCOMMANDS: &[CommandSpec] = &[
         .optional()])
         .flags(Flags::ADMIN.with(Flags::STALE).with(Flags::NOSCRIPT)),
     change("saveconfig", 2, ClusterOp::Saveconfig)
-        .doc("3.0.0", "Answers OK: what the nodes agree on is on the disk already."),
+        .doc("3.0.0", "Returns OK, because the cluster's configuration is always on disk."),
     change("set-config-epoch", 3, ClusterOp::SetConfigEpoch)
-        .doc("3.0.0", "Checks an epoch for a node that is alone.")
+        .doc("3.0.0", "Checks the given epoch, on a node that has not joined a cluster yet.")
         .args(&[Arg::integer("config-epoch")]),
     change("setslot", -4, ClusterOp::Setslot)
-        .doc("3.0.0", "Begins or ends the move of a slot, key by key.")
+        .doc("3.0.0", "Begins or ends a migration in which a slot's keys move one by one.")
         .args(&[
             SLOT,
             Arg::one_of(

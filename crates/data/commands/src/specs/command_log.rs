@@ -32,7 +32,7 @@ pub const COMMAND_LOG: &[CommandSpec] = &[container("commandlog", -2)
             .tips(&["request_policy:all_nodes", "response_policy:agg_sum", "nondeterministic_output"]),
         server("reset", 3, ServerOp::CommandLog(CommandLogOp::Reset))
             .flags(FLAGS)
-            .doc("8.1.0", "Forgets the entries of one kind.")
+            .doc("8.1.0", "Removes the entries of one kind.")
             .complexity("O(N), N = entries")
             .args(&[KIND])
             .tips(ALL_NODES),

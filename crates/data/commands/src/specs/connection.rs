@@ -42,7 +42,7 @@ pub const CONNECTION: &[CommandSpec] = &[
     server("auth", -2, ServerOp::Connection(ConnectionOp::Auth))
         .flags(BEFORE_AUTH.with(internal::SENTINEL))
         .categories(Categories::CONNECTION)
-        .doc("1.0.0", "Proves who the connection belongs to.")
+        .doc("1.0.0", "Authenticates the connection.")
         .complexity("O(N), N = passwords of the user")
         .history(&[("6.0.0", "takes a user name too")])
         .args(&[Arg::string("username").optional().since("6.0.0"), Arg::string("password")]),
@@ -53,12 +53,12 @@ pub const CONNECTION: &[CommandSpec] = &[
     server("echo", 2, ServerOp::Connection(ConnectionOp::Echo))
         .flags(ANY_STATE.with(Flags::FAST))
         .categories(Categories::CONNECTION)
-        .doc("1.0.0", "Answers its argument.")
+        .doc("1.0.0", "Returns its argument.")
         .args(&[Arg::string("message")]),
     server("hello", -1, ServerOp::Connection(ConnectionOp::Hello))
         .flags(BEFORE_AUTH.with(internal::SENTINEL))
         .categories(Categories::CONNECTION)
-        .doc("6.0.0", "Chooses the protocol version; may log in and name the connection too.")
+        .doc("6.0.0", "Chooses the protocol version. It can also log in and name the connection.")
         .history(&[("6.2.0", "without a version it only describes the connection")])
         .args(&[Arg::block(
             "arguments",
@@ -74,7 +74,7 @@ pub const CONNECTION: &[CommandSpec] = &[
     server("ping", -1, ServerOp::Connection(ConnectionOp::Ping))
         .flags(Flags::FAST.with(internal::SENTINEL))
         .categories(Categories::CONNECTION)
-        .doc("1.0.0", "Answers PONG, or its argument.")
+        .doc("1.0.0", "Returns PONG, or its argument.")
         .args(&[Arg::string("message").optional()])
         .tips(ALL_SHARDS),
     server("quit", -1, ServerOp::Connection(ConnectionOp::Quit))
@@ -85,41 +85,38 @@ pub const CONNECTION: &[CommandSpec] = &[
     server("reset", 1, ServerOp::Connection(ConnectionOp::Reset))
         .flags(BEFORE_AUTH)
         .categories(Categories::CONNECTION)
-        .doc("6.2.0", "Brings the connection back to its state when new."),
+        .doc("6.2.0", "Resets the connection to the state of a new connection."),
     engine("select", 2, EngineOp::Select)
         .flags(ANY_STATE.with(Flags::FAST))
         .categories(Categories::CONNECTION)
         .databases(DatabaseUse::Named(&[1]))
-        .doc("1.0.0", "Chooses the database for what follows.")
+        .doc("1.0.0", "Selects the database for this connection.")
         .args(&[Arg::integer("index")]),
 ];
 
 const CLIENT_SUBCOMMANDS: &[CommandSpec] = &[
     client("caching", 3, ClientOp::Caching, NOSCRIPT_ANY_STATE)
         .on_sentinel_port()
-        .doc("6.0.0", "Says whether the client keeps what its next command reads.")
+        .doc("6.0.0", "Switches the tracking of keys on or off for the next command.")
         .args(&[Arg::one_of("mode", &[Arg::pure_token("yes", "YES"), Arg::pure_token("no", "NO")])]),
     client("capa", -3, ClientOp::Capa, NOSCRIPT_ANY_STATE.with(Flags::ALLOW_BUSY))
         .on_sentinel_port()
-        .doc("8.0.0", "Tells what the client understands: `redirect`.")
+        .doc("8.0.0", "Declares a capability of the client, such as `redirect`.")
         .args(&[Arg::string("capability").multiple()]),
     client("getname", 2, ClientOp::Getname, NOSCRIPT_ANY_STATE)
         .on_sentinel_port()
-        .doc("2.6.9", "Answers the name given to this connection."),
+        .doc("2.6.9", "Returns the name given to this connection."),
     client("getredir", 2, ClientOp::Getredir, NOSCRIPT_ANY_STATE)
         .on_sentinel_port()
-        .doc("6.0.0", "Answers which connection is told of changed keys in place of this one."),
+        .doc("6.0.0", "Returns the id of the connection that gets this one's invalidation messages."),
     CommandSpec::help("client", "Lists the CLIENT subcommands.", "5.0.0")
         .on_sentinel_port()
         .categories(Categories::CONNECTION),
     client("id", 2, ClientOp::Id, NOSCRIPT_ANY_STATE)
         .on_sentinel_port()
-        .doc("5.0.0", "Answers this connection's number."),
+        .doc("5.0.0", "Returns the id of this connection."),
     client("import-source", 3, ClientOp::ImportSource, NOSCRIPT_ANY_STATE)
-        .doc(
-            "8.1.0",
-            "Says that this connection brings data from another server: it sees keys that have expired.",
-        )
+        .doc("8.1.0", "Marks this connection as an import, which lets it see expired keys.")
         .args(ON_OR_OFF),
     client("info", 2, ClientOp::Info, NOSCRIPT_ANY_STATE)
         .on_sentinel_port()
@@ -171,7 +168,7 @@ const CLIENT_SUBCOMMANDS: &[CommandSpec] = &[
         )]),
     client("list", -2, ClientOp::List, ADMIN_ANY_STATE)
         .on_sentinel_port()
-        .doc("2.4.0", "Describes the open connections, a line each.")
+        .doc("2.4.0", "Describes the open connections, one per line.")
         .complexity("O(N), N = connections")
         .history(&[
             ("2.8.12", "prints `id`"),
@@ -207,11 +204,11 @@ const CLIENT_SUBCOMMANDS: &[CommandSpec] = &[
         .tips(NONDETERMINISTIC),
     client("no-evict", 3, ClientOp::NoEvict, ADMIN_ANY_STATE)
         .on_sentinel_port()
-        .doc("7.0.0", "Spares this connection, or not, when connections are closed to free memory.")
+        .doc("7.0.0", "Sets whether this connection may be closed to free memory.")
         .args(ON_OR_OFF),
     client("no-touch", 3, ClientOp::NoTouch, NOSCRIPT_ANY_STATE)
         .on_sentinel_port()
-        .doc("7.2.0", "Makes this connection's commands leave the access times of keys alone, or not.")
+        .doc("7.2.0", "Sets whether this connection's commands update the access times of keys.")
         .args(ON_OR_OFF),
     client("pause", -3, ClientOp::Pause, ADMIN_ANY_STATE)
         .doc("3.0.0", "Holds back the commands of all connections for a while.")
@@ -231,7 +228,7 @@ const CLIENT_SUBCOMMANDS: &[CommandSpec] = &[
         )]),
     client("setinfo", 4, ClientOp::Setinfo, NOSCRIPT_ANY_STATE)
         .on_sentinel_port()
-        .doc("7.2.0", "Notes the name or version of the client library.")
+        .doc("7.2.0", "Records the name or version of the client library.")
         .args(&[Arg::one_of(
             "attr",
             &[Arg::string("libname").token("LIB-NAME"), Arg::string("libver").token("LIB-VER")],
@@ -244,7 +241,7 @@ const CLIENT_SUBCOMMANDS: &[CommandSpec] = &[
         .tips(ALL_NODES),
     client("tracking", -3, ClientOp::Tracking, NOSCRIPT_ANY_STATE)
         .on_sentinel_port()
-        .doc("6.0.0", "Has the client told when keys change that it may have copies of.")
+        .doc("6.0.0", "Switches on or off the invalidation messages for client-side caching.")
         .complexity("O(1), some options O(N)")
         .args(&[
             Arg::one_of("status", &[Arg::pure_token("on", "ON"), Arg::pure_token("off", "OFF")]),
@@ -257,7 +254,7 @@ const CLIENT_SUBCOMMANDS: &[CommandSpec] = &[
         ]),
     client("trackinginfo", 2, ClientOp::Trackinginfo, NOSCRIPT_ANY_STATE)
         .on_sentinel_port()
-        .doc("6.2.0", "Tells what this connection has asked for by CLIENT TRACKING."),
+        .doc("6.2.0", "Shows the CLIENT TRACKING options of this connection."),
     client("unblock", -3, ClientOp::Unblock, ADMIN_ANY_STATE)
         .on_sentinel_port()
         .doc("5.0.0", "Wakes a connection that waits in a blocking command.")

@@ -20,12 +20,12 @@ const INSERT_ARGS: &[Arg] = &[
 pub const CUCKOO: &[CommandSpec] = &[
     data("cf.add", 3, cuckoo::add, WRITE)
         .element(2)
-        .doc("8.0.0", "Adds an item to a cuckoo filter, made if missing.")
+        .doc("8.0.0", "Adds an item to a cuckoo filter. Creates the filter if needed.")
         .complexity("O(N), N = layers and iterations")
         .args(&[KEY, ITEM]),
     data("cf.addnx", 3, cuckoo::addnx, WRITE)
         .element(2)
-        .doc("8.0.0", "Adds an item to a cuckoo filter, made if missing, unless it is there.")
+        .doc("8.0.0", "Adds an item to a cuckoo filter unless it is there. Creates the filter if needed.")
         .complexity("O(N), N = layers and iterations")
         .args(&[KEY, ITEM]),
     data("cf.compact", 2, cuckoo::compact, WRITE)
@@ -43,7 +43,7 @@ pub const CUCKOO: &[CommandSpec] = &[
         .args(&[KEY]),
     data("cf.del", 3, cuckoo::del, WRITE)
         .flags(Flags::WRITE)
-        .doc("8.0.0", "Removes an item from a cuckoo filter once.")
+        .doc("8.0.0", "Removes one occurrence of an item from a cuckoo filter.")
         .complexity("O(N), N = layers")
         .args(&[KEY, ITEM]),
     data("cf.exists", 3, cuckoo::exists, READ)
@@ -56,16 +56,16 @@ pub const CUCKOO: &[CommandSpec] = &[
         .args(&[KEY]),
     data("cf.insert", -4, cuckoo::insert, WRITE)
         .propagate(Propagate::Effects)
-        .doc("8.0.0", "Adds items to a cuckoo filter, made for this capacity if missing.")
+        .doc("8.0.0", "Adds items to a cuckoo filter. Creates it with this capacity if needed.")
         .complexity("O(N * (L + I)), N = items, L = layers, I = iterations")
         .args(INSERT_ARGS),
     data("cf.insertnx", -4, cuckoo::insertnx, WRITE)
         .propagate(Propagate::Effects)
-        .doc("8.0.0", "Adds items that are not there to a cuckoo filter, made for this capacity if missing.")
+        .doc("8.0.0", "Works like `CF.INSERT`, but skips items that are in the filter already.")
         .complexity("O(N * (L + I)), N = items, L = layers, I = iterations")
         .args(INSERT_ARGS),
     data("cf.loadchunk", 4, cuckoo::loadchunk, WRITE)
-        .doc("8.0.0", "Restores a cuckoo filter from a part that `CF.SCANDUMP` answered.")
+        .doc("8.0.0", "Restores a cuckoo filter from a chunk that `CF.SCANDUMP` returned.")
         .complexity("O(N), N = bytes of the part")
         .args(&[KEY, Arg::integer("iterator"), Arg::string("data")]),
     data("cf.mexists", -3, cuckoo::mexists, READ)
@@ -74,7 +74,7 @@ pub const CUCKOO: &[CommandSpec] = &[
         .args(&[KEY, ITEM.multiple()]),
     data("cf.reserve", -3, cuckoo::reserve, WRITE.fast())
         .propagate(Propagate::Effects)
-        .doc("8.0.0", "Makes a cuckoo filter.")
+        .doc("8.0.0", "Creates a cuckoo filter.")
         .args(&[
             KEY,
             Arg::integer("capacity"),
@@ -83,7 +83,7 @@ pub const CUCKOO: &[CommandSpec] = &[
             Arg::integer("expansion").token("EXPANSION").optional(),
         ]),
     data("cf.scandump", 3, cuckoo::scandump, READ)
-        .doc("8.0.0", "Answers a part of a cuckoo filter, to restore it elsewhere.")
+        .doc("8.0.0", "Returns one chunk of a cuckoo filter, for `CF.LOADCHUNK`.")
         .complexity("O(N), N = bytes of the part")
         .args(&[KEY, Arg::integer("iterator")]),
 ];

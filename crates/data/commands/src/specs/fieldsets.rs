@@ -17,25 +17,25 @@ pub const FIELDSETS: &[CommandSpec] = &[container("himport", -2)
         data("discard", 3, fieldsets::discard, CommandSpec::EMPTY)
             .flags(OWN)
             .categories(Categories::HASH)
-            .doc("8.10.0", "Forgets the names of fields of a set.")
+            .doc("8.10.0", "Removes one list of field names that HIMPORT PREPARE has stored.")
             .complexity("O(N), N = names")
             .args(&[NAME]),
         data("discardall", 2, fieldsets::discard_all, CommandSpec::EMPTY)
             .flags(OWN)
             .categories(Categories::HASH)
-            .doc("8.10.0", "Forgets all sets of names of this connection.")
+            .doc("8.10.0", "Removes all of this connection's lists of field names.")
             .complexity("O(N), N = names"),
         CommandSpec::help("himport", "Lists the HIMPORT subcommands.", "8.10.0"),
         data("prepare", -4, fieldsets::prepare, CommandSpec::EMPTY)
             .flags(OWN)
             .categories(Categories::HASH)
-            .doc("8.10.0", "Remembers names of fields for this connection.")
+            .doc("8.10.0", "Stores a list of field names on this connection, for HIMPORT SET.")
             .complexity("O(N), N = names")
             .args(&[NAME, Arg::string("field").multiple()]),
         data("set", -5, fieldsets::set, WRITE.with(OWN))
             .keys(&[KeySpec::range(RW_UPDATE, 2, 0, 1)])
             .propagate(Propagate::Effects)
-            .doc("8.10.0", "Makes a hash of values for remembered names.")
+            .doc("8.10.0", "Creates a hash from the given values and a prepared list of field names.")
             .complexity("O(N), N = values")
             .args(&[KEY, NAME, Arg::string("value").multiple()]),
     ])];

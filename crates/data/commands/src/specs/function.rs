@@ -24,7 +24,7 @@ pub const FUNCTION: &[CommandSpec] = &[container("function", -2)
             .tips(ALL_SHARDS)
             .propagate(Propagate::Effects),
         row("dump", 2, FunctionOp::Dump, Flags::NONE)
-            .doc("7.0.0", "Answers all libraries as a payload.")
+            .doc("7.0.0", "Returns all libraries as a payload for FUNCTION RESTORE.")
             .complexity("O(N), N = libraries"),
         row("flush", -2, FunctionOp::Flush, CHANGES)
             .doc("7.0.0", "Removes all libraries.")
@@ -35,7 +35,7 @@ pub const FUNCTION: &[CommandSpec] = &[container("function", -2)
         CommandSpec::help("function", "Lists the FUNCTION subcommands.", "7.0.0")
             .categories(Categories::SCRIPTING),
         row("kill", 2, FunctionOp::Kill, Flags::ALLOW_BUSY)
-            .doc("7.0.0", "Ends a function that runs and has written nothing yet.")
+            .doc("7.0.0", "Stops a running function, if it has not written anything yet.")
             .tips(&["request_policy:all_shards", "response_policy:one_succeeded"]),
         row("list", -2, FunctionOp::List, Flags::NONE)
             .doc("7.0.0", "Lists the libraries and their functions.")
@@ -68,6 +68,6 @@ pub const FUNCTION: &[CommandSpec] = &[container("function", -2)
             .tips(ALL_SHARDS)
             .propagate(Propagate::Effects),
         row("stats", 2, FunctionOp::Stats, Flags::ALLOW_BUSY)
-            .doc("7.0.0", "Tells what runs, and how many libraries and functions there are.")
+            .doc("7.0.0", "Shows the running function, and the numbers of libraries and functions.")
             .tips(&["nondeterministic_output", "request_policy:all_shards", "response_policy:special"]),
     ])];

@@ -52,7 +52,7 @@ pub const GENERIC: &[CommandSpec] = &[
         .args(&[KEY.multiple()])
         .tips(&["request_policy:multi_shard", "response_policy:agg_sum"]),
     data("dump", 2, generic::dump, READ)
-        .doc("2.6.0", "Answers a key's value as bytes for RESTORE.")
+        .doc("2.6.0", "Returns a key's value in serialized form, for RESTORE.")
         .complexity("O(N), N = elements and bytes")
         .args(&[KEY])
         .tips(NONDETERMINISTIC),
@@ -64,15 +64,15 @@ pub const GENERIC: &[CommandSpec] = &[
         .args(&[KEY.multiple()])
         .tips(&["request_policy:multi_shard", "response_policy:agg_sum"]),
     data("expire", -3, generic::expire, CHANGE_EXPIRY)
-        .doc("1.0.0", "Lets a key live for so many seconds more.")
+        .doc("1.0.0", "Sets a key's time to live in seconds.")
         .history(&[("7.0.0", "options `NX`, `XX`, `GT` and `LT`")])
         .args(&[KEY, Arg::integer("seconds"), CONDITION]),
     data("expireat", -3, generic::expireat, CHANGE_EXPIRY)
-        .doc("1.2.0", "Lets a key live up to a Unix time in seconds.")
+        .doc("1.2.0", "Sets a key's expiry as a Unix time in seconds.")
         .history(&[("7.0.0", "options `NX`, `XX`, `GT` and `LT`")])
         .args(&[KEY, Arg::unix_time("unix-time-seconds"), CONDITION]),
     data("expiretime", 2, generic::expiretime, READ.fast())
-        .doc("7.0.0", "Answers the Unix time in seconds at which a key expires.")
+        .doc("7.0.0", "Returns the Unix time in seconds at which a key expires.")
         .args(&[KEY]),
     data("keys", 2, generic::keys, CommandSpec::EMPTY)
         .flags(Flags::READONLY.with(internal::ALL_PARTITIONS))
@@ -130,51 +130,51 @@ pub const GENERIC: &[CommandSpec] = &[
         .tips(NONDETERMINISTIC),
     data("move", 3, generic::move_key, MODIFY.fast())
         .databases(DatabaseUse::SelectedAnd(2))
-        .doc("1.0.0", "Takes a key to another database.")
+        .doc("1.0.0", "Moves a key to another database.")
         .args(&[KEY, Arg::integer("db")]),
     container("object", -2).doc("2.2.3", "Groups the commands that look inside stored values.").subcommands(
         &[
             data("encoding", 3, generic::object_encoding, READ)
                 .keys(&[KeySpec::range(KeyFlags::RO, 2, 0, 1)])
-                .doc("2.2.3", "Names the layout a value is stored in.")
+                .doc("2.2.3", "Returns the internal encoding of a value.")
                 .args(&[KEY])
                 .tips(NONDETERMINISTIC),
             data("freq", 3, generic::object_freq, READ)
                 .keys(&[KeySpec::range(KeyFlags::RO, 2, 0, 1)])
-                .doc("4.0.0", "Answers how often a key is used, on the logarithmic scale of LFU.")
+                .doc("4.0.0", "Returns how often a key is used, on the logarithmic scale of LFU.")
                 .args(&[KEY])
                 .tips(NONDETERMINISTIC),
             CommandSpec::help("object", "Lists the OBJECT subcommands.", "6.2.0")
                 .categories(Categories::KEYSPACE),
             data("idletime", 3, generic::object_idletime, READ)
                 .keys(&[KeySpec::range(KeyFlags::RO, 2, 0, 1)])
-                .doc("2.2.3", "Answers for how many seconds a key was not used.")
+                .doc("2.2.3", "Returns the number of seconds since a key was last used.")
                 .args(&[KEY])
                 .tips(NONDETERMINISTIC),
             data("refcount", 3, generic::object_refcount, READ)
                 .keys(&[KeySpec::range(KeyFlags::RO, 2, 0, 1)])
-                .doc("2.2.3", "Answers how many references a value has.")
+                .doc("2.2.3", "Returns how many references a value has.")
                 .args(&[KEY])
                 .tips(NONDETERMINISTIC),
         ],
     ),
     data("persist", 2, generic::persist, MODIFY.fast())
         .keys(&[key(RW_UPDATE)])
-        .doc("2.2.0", "Takes the expiry off a key.")
+        .doc("2.2.0", "Removes the expiry of a key.")
         .args(&[KEY]),
     data("pexpire", -3, generic::pexpire, CHANGE_EXPIRY)
-        .doc("2.6.0", "Lets a key live for so many milliseconds more.")
+        .doc("2.6.0", "Sets a key's time to live in milliseconds.")
         .history(&[("7.0.0", "options `NX`, `XX`, `GT` and `LT`")])
         .args(&[KEY, Arg::integer("milliseconds"), CONDITION]),
     data("pexpireat", -3, generic::pexpireat, CHANGE_EXPIRY)
-        .doc("2.6.0", "Lets a key live up to a Unix time in milliseconds.")
+        .doc("2.6.0", "Sets a key's expiry as a Unix time in milliseconds.")
         .history(&[("7.0.0", "options `NX`, `XX`, `GT` and `LT`")])
         .args(&[KEY, Arg::unix_time("unix-time-milliseconds"), CONDITION]),
     data("pexpiretime", 2, generic::pexpiretime, READ.fast())
-        .doc("7.0.0", "Answers the Unix time in milliseconds at which a key expires.")
+        .doc("7.0.0", "Returns the Unix time in milliseconds at which a key expires.")
         .args(&[KEY]),
     data("pttl", 2, generic::pttl, READ.fast())
-        .doc("2.6.0", "Answers how many milliseconds a key has left.")
+        .doc("2.6.0", "Returns how many milliseconds a key has left.")
         .history(&[("2.8.0", "tells a missing key (-2) from one without expiry")])
         .args(&[KEY])
         .tips(NONDETERMINISTIC),
@@ -184,16 +184,16 @@ pub const GENERIC: &[CommandSpec] = &[
         .keys(&[]),
     data("rename", 3, generic::rename, MODIFY.with(internal::LINKED_KEYS))
         .keys(&[key(RW_ACCESS_DELETE), KeySpec::range(OW_UPDATE, 2, 0, 1)])
-        .doc("1.0.0", "Gives a key another name, replacing what had it.")
+        .doc("1.0.0", "Renames a key, and overwrites any key that has the new name.")
         .args(&[KEY, Arg::key("newkey", 1)]),
     data("renamenx", 3, generic::renamenx, MODIFY.fast().with(internal::LINKED_KEYS))
         .keys(&[key(RW_ACCESS_DELETE), KeySpec::range(KeyFlags::OW.with(KeyFlags::INSERT), 2, 0, 1)])
-        .doc("1.0.0", "Gives a key another name unless that is taken.")
+        .doc("1.0.0", "Renames a key, unless a key with the new name exists.")
         .history(&[("3.2.0", "equal names are no error any more")])
         .args(&[KEY, Arg::key("newkey", 1)]),
     CommandSpec { name: "restore", ..RESTORE },
     data("scan", -2, generic::scan, READ.with(internal::ALL_PARTITIONS).with(internal::WALKS))
-        .doc("2.8.0", "Walks over the keys of the database, a few per call.")
+        .doc("2.8.0", "Iterates over the keys of the database.")
         .complexity("O(1) per call, O(N) for the whole walk, N = keys")
         .history(&[("6.0.0", "filter `TYPE`")])
         .args(&[
@@ -213,7 +213,7 @@ pub const GENERIC: &[CommandSpec] = &[
             KeySpec::unknown(OW_UPDATE, "The STORE option may stand anywhere among the options"),
         ])
         .propagate(Propagate::Verbatim)
-        .doc("1.0.0", "Sorts the elements of a list, set or sorted set; may store the outcome.")
+        .doc("1.0.0", "Sorts the elements of a list, set or sorted set. It can store the result.")
         .complexity("O(N+M*log(M)), N = elements, M = elements answered")
         .args(&[KEY, BY, LIMIT, GET, ORDER, ALPHA, Arg::key("destination", 2).token("STORE").optional()]),
     data("sort_ro", -2, generic::sort_ro, CommandSpec::EMPTY)
@@ -233,13 +233,13 @@ pub const GENERIC: &[CommandSpec] = &[
         .args(&[KEY.multiple()])
         .tips(&["request_policy:multi_shard", "response_policy:agg_sum"]),
     data("ttl", 2, generic::ttl, READ.fast())
-        .doc("1.0.0", "Answers how many seconds a key has left.")
+        .doc("1.0.0", "Returns how many seconds a key has left.")
         .history(&[("2.8.0", "tells a missing key (-2) from one without expiry")])
         .args(&[KEY])
         .tips(NONDETERMINISTIC),
     data("type", 2, generic::type_of, READ.fast())
         .keys(&[key(KeyFlags::RO)])
-        .doc("1.0.0", "Names the type of a key's value.")
+        .doc("1.0.0", "Returns the type of a key's value.")
         .args(&[KEY]),
     data("unlink", -2, generic::unlink, MODIFY.fast())
         .keys(&[KeySpec::range(RM_DELETE, 1, -1, 1)])
@@ -265,7 +265,7 @@ pub(super) const RESTORE: CommandSpec = data("restore", -4, generic::restore, Co
     .categories(Categories::KEYSPACE.with(Categories::DANGEROUS))
     .keys(&[key(OW_UPDATE)])
     .propagate(Propagate::Effects)
-    .doc("2.6.0", "Makes a key of the bytes that DUMP answered.")
+    .doc("2.6.0", "Creates a key from a value that DUMP has serialized.")
     .complexity("O(N), N = elements and bytes; O(N*log(N)) for sorted sets")
     .history(&[
         ("3.0.0", "option `REPLACE`"),

@@ -70,7 +70,7 @@ const fn stored(keyword: &'static str, start_from: i32) -> KeySpec {
 pub const GEO: &[CommandSpec] = &[
     data("geoadd", -5, geo::geoadd, WRITE)
         .keys(&[key(RW_UPDATE)])
-        .doc("3.2.0", "Adds members with their places.")
+        .doc("3.2.0", "Adds members with their coordinates.")
         .complexity("O(log(N)) for each member, N = members of the sorted set")
         .history(&[("6.2.0", "knows NX, XX and CH")])
         .args(&[
@@ -81,23 +81,20 @@ pub const GEO: &[CommandSpec] = &[
             Arg::pure_token("change", "CH").optional().since("6.2.0"),
             Arg::block("data", &[LONGITUDE, LATITUDE, MEMBER]).multiple(),
         ]),
-    data("geodist", -4, geo::geodist, READ).doc("3.2.0", "Answers the distance of two members.").args(&[
-        KEY,
-        Arg::string("member1"),
-        Arg::string("member2"),
-        UNIT.optional(),
-    ]),
+    data("geodist", -4, geo::geodist, READ)
+        .doc("3.2.0", "Returns the distance between two members.")
+        .args(&[KEY, Arg::string("member1"), Arg::string("member2"), UNIT.optional()]),
     data("geohash", -2, geo::geohash, READ)
-        .doc("3.2.0", "Answers the places of members as geohashes.")
+        .doc("3.2.0", "Returns the positions of members as geohashes.")
         .complexity("O(N), N = members given")
         .args(&[KEY, MEMBER.optional().multiple()]),
     data("geopos", -2, geo::geopos, READ)
-        .doc("3.2.0", "Answers longitude and latitude of members.")
+        .doc("3.2.0", "Returns the longitude and latitude of members.")
         .complexity("O(N), N = members given")
         .args(&[KEY, MEMBER.optional().multiple()]),
     data("georadius", -6, geo::georadius, WRITE.with(Flags::MOVABLEKEYS))
         .keys(&[key(RO_ACCESS), stored("STORE", 6), stored("STOREDIST", 6)])
-        .doc("3.2.0", "Finds the members within a distance of a place.")
+        .doc("3.2.0", "Finds the members within a distance of a point.")
         .complexity(SEARCH_COMPLEXITY)
         .deprecated("6.2.0", "`GEOSEARCH` and `GEOSEARCHSTORE` with the `BYRADIUS` argument")
         .history(&[("6.2.0", "knows ANY"), ("7.0.0", "takes units in upper case")])

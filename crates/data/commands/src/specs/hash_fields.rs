@@ -28,22 +28,22 @@ pub const HASH_FIELDS: &[CommandSpec] = &[
         .complexity("O(N), N = fields given")
         .args(&[KEY, Arg::unix_time("unix-time-seconds"), EXPIRE_CONDITION, FIELDS]),
     data("hexpiretime", -5, hash::hexpiretime, READ.fast())
-        .doc("7.4.0", "Answers when fields expire, in Unix seconds.")
+        .doc("7.4.0", "Returns when fields expire, in Unix seconds.")
         .complexity("O(N), N = fields given")
         .args(&[KEY, FIELDS]),
     data("hgetdel", -5, hash::hgetdel, MODIFY.fast())
         .keys(&[key(RW_ACCESS_DELETE)])
         .propagate(Propagate::Effects)
-        .doc("8.0.0", "Answers the values of fields and removes them.")
+        .doc("8.0.0", "Returns the values of fields and removes them.")
         .complexity("O(N), N = fields given")
         .args(&[KEY, FIELDS]),
     data("hgetex", -5, hash::hgetex, MODIFY.fast())
         .propagate(Propagate::Effects)
-        .doc("8.0.0", "Answers the values of fields and changes their expiry.")
+        .doc("8.0.0", "Returns the values of fields and changes their expiry.")
         .complexity("O(N), N = fields given")
         .args(&[KEY, EXPIRY_OR_PERSIST, FIELDS]),
     data("hpersist", -5, hash::hpersist, CHANGE_EXPIRY)
-        .doc("7.4.0", "Takes the expiry off fields.")
+        .doc("7.4.0", "Removes the expiry of fields.")
         .complexity("O(N), N = fields given")
         .args(&[KEY, FIELDS]),
     data("hpexpire", -6, hash::hpexpire, CHANGE_EXPIRY)
@@ -55,11 +55,11 @@ pub const HASH_FIELDS: &[CommandSpec] = &[
         .complexity("O(N), N = fields given")
         .args(&[KEY, Arg::unix_time("unix-time-milliseconds"), EXPIRE_CONDITION, FIELDS]),
     data("hpexpiretime", -5, hash::hpexpiretime, READ.fast())
-        .doc("7.4.0", "Answers when fields expire, in Unix milliseconds.")
+        .doc("7.4.0", "Returns when fields expire, in Unix milliseconds.")
         .complexity("O(N), N = fields given")
         .args(&[KEY, FIELDS]),
     data("hpttl", -5, hash::hpttl, READ.fast())
-        .doc("7.4.0", "Answers in how many milliseconds fields expire.")
+        .doc("7.4.0", "Returns the time to live of fields in milliseconds.")
         .complexity("O(N), N = fields given")
         .args(&[KEY, FIELDS])
         .tips(NONDETERMINISTIC),
@@ -85,7 +85,7 @@ pub const HASH_FIELDS: &[CommandSpec] = &[
             .token("FIELDS"),
         ]),
     data("httl", -5, hash::httl, READ.fast())
-        .doc("7.4.0", "Answers in how many seconds fields expire.")
+        .doc("7.4.0", "Returns the time to live of fields in seconds.")
         .complexity("O(N), N = fields given")
         .args(&[KEY, FIELDS])
         .tips(NONDETERMINISTIC),

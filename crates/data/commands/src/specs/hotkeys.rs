@@ -19,7 +19,7 @@ pub const HOTKEYS: &[CommandSpec] = &[container("hotkeys", -2)
         CommandSpec::help("hotkeys", "Lists the HOTKEYS subcommands.", "8.6.0"),
         server("reset", 2, ServerOp::Hotkeys(HotkeysOp::Reset))
             .flags(FLAGS)
-            .doc("8.6.0", "Forgets the keys found.")
+            .doc("8.6.0", "Discards the hot keys that were found.")
             .tips(TIPS),
         server("start", -2, ServerOp::Hotkeys(HotkeysOp::Start))
             .flags(FLAGS)
@@ -44,6 +44,6 @@ pub const HOTKEYS: &[CommandSpec] = &[container("hotkeys", -2)
             .tips(TIPS),
         server("stop", 2, ServerOp::Hotkeys(HotkeysOp::Stop))
             .flags(FLAGS)
-            .doc("8.6.0", "Looks for no more keys, and keeps those found.")
+            .doc("8.6.0", "Stops looking for hot keys, and keeps the results.")
             .tips(TIPS),
     ])];

@@ -11,7 +11,7 @@ const WRITE: CommandSpec = CommandSpec::writer(Categories::HYPERLOGLOG);
 pub const HYPERLOGLOG: &[CommandSpec] = &[
     data("pfadd", -2, hyperloglog::pfadd, WRITE.fast())
         .keys(&[key(RW_INSERT)])
-        .doc("2.8.9", "Adds elements to a HyperLogLog, made if missing.")
+        .doc("2.8.9", "Adds elements to a HyperLogLog. Creates the key if needed.")
         .complexity("O(1) per element")
         .args(&[KEY, Arg::string("element").optional().multiple()]),
     data("pfcount", -2, hyperloglog::pfcount, READ.with(internal::MAY_REPLICATE))
@@ -22,7 +22,7 @@ pub const HYPERLOGLOG: &[CommandSpec] = &[
         .args(&[KEY.multiple()]),
     data("pfdebug", 3, hyperloglog::pfdebug, WRITE.with(Flags::ADMIN))
         .keys(&[KeySpec::range(KeyFlags::RW.with(KeyFlags::ACCESS), 2, 0, 1)])
-        .doc("2.8.9", "Looks into a HyperLogLog.")
+        .doc("2.8.9", "Shows the internals of a HyperLogLog.")
         .complexity("N/A")
         .system()
         .args(&[Arg::string("subcommand"), KEY]),

@@ -44,7 +44,7 @@ pub const JSON: &[CommandSpec] = &[
         .complexity(COST)
         .args(&[KEY, PATH, VALUE, Arg::block("range", &[START, STOP.optional()]).optional()]),
     data("json.arrinsert", -5, json::arrinsert, GROWER)
-        .doc("1.0.0", "Adds values before an element of arrays.")
+        .doc("1.0.0", "Inserts values into arrays, before an index.")
         .complexity(COST)
         .args(&[KEY, PATH, INDEX, VALUE.multiple()]),
     data("json.arrlen", -2, json::arrlen, READER)
@@ -52,7 +52,7 @@ pub const JSON: &[CommandSpec] = &[
         .complexity(COST)
         .args(&[KEY, PATH.optional()]),
     data("json.arrpop", -2, json::arrpop, WRITER)
-        .doc("1.0.0", "Removes an element of arrays, and returns it.")
+        .doc("1.0.0", "Removes one element from each matching array, and returns it.")
         .complexity(COST)
         .args(&[
             KEY,
@@ -69,7 +69,7 @@ pub const JSON: &[CommandSpec] = &[
             Arg::block("path", &[PATH, INDEX.optional()]).optional(),
         ]),
     data("json.arrtrim", 5, json::arrtrim, WRITER)
-        .doc("1.0.0", "Removes all elements of arrays but those of a range.")
+        .doc("1.0.0", "Trims arrays to a range of indexes.")
         .complexity(COST)
         .args(&[KEY, PATH, START, STOP]),
     data("json.clear", -2, json::clear, WRITER)
@@ -110,7 +110,7 @@ pub const JSON: &[CommandSpec] = &[
         PATH.optional().multiple(),
     ]),
     data("json.merge", 4, json::merge, GROWER)
-        .doc("2.6.0", "Merges a value into others: members that are null in it go.")
+        .doc("2.6.0", "Merges a value into a document. A null in the value deletes that member.")
         .complexity(COST)
         .args(&[KEY, PATH, VALUE]),
     data("json.mget", -3, json::mget, READER)
@@ -120,7 +120,7 @@ pub const JSON: &[CommandSpec] = &[
         .args(&[KEY.multiple(), PATH]),
     data("json.mset", -4, json::mset, GROWER)
         .keys(&[KeySpec::range(RW_UPDATE, 1, -1, 3)])
-        .doc("2.6.0", "Sets values of several documents, all or none.")
+        .doc("2.6.0", "Sets values in several documents atomically.")
         .complexity(COST)
         .args(&[Arg::block("triplet", &[KEY, PATH, VALUE]).multiple()]),
     data("json.numincrby", 4, json::numincrby, WRITER)
@@ -144,11 +144,11 @@ pub const JSON: &[CommandSpec] = &[
         .complexity(COST)
         .args(&[KEY, PATH.optional()]),
     data("json.resp", -2, json::resp, READER)
-        .doc("1.0.0", "Returns values as arrays that begin with what they are.")
+        .doc("1.0.0", "Returns values in RESP form instead of as JSON text.")
         .complexity(COST)
         .args(&[KEY, PATH.optional()]),
     data("json.set", -4, json::set, GROWER)
-        .doc("1.0.0", "Sets values, or makes a document.")
+        .doc("1.0.0", "Sets values, or creates a document.")
         .complexity(COST)
         .args(&[
             KEY,
@@ -168,15 +168,15 @@ pub const JSON: &[CommandSpec] = &[
             .optional(),
         ]),
     data("json.strappend", -3, json::strappend, GROWER)
-        .doc("1.0.0", "Adds to the end of texts.")
+        .doc("1.0.0", "Appends to strings.")
         .complexity(COST)
         .args(&[KEY, PATH.optional(), VALUE]),
     data("json.strlen", -2, json::strlen, READER)
-        .doc("1.0.0", "Returns the length of texts in bytes.")
+        .doc("1.0.0", "Returns the length of strings in bytes.")
         .complexity(COST)
         .args(&[KEY, PATH.optional()]),
     data("json.toggle", 3, json::toggle, GROWER)
-        .doc("2.0.0", "Makes true false, and the other way round.")
+        .doc("2.0.0", "Toggles Boolean values.")
         .complexity(COST)
         .args(&[KEY, PATH]),
     data("json.type", -2, json::r#type, READER)

@@ -38,18 +38,18 @@ pub const LIST: &[CommandSpec] = &[
     data("blmove", 6, list::blmove, WRITE.with(Flags::BLOCKING))
         .keys(MOVED)
         .propagate(Propagate::Effects)
-        .doc("6.2.0", "Moves an element from one list to another, waiting for one to arrive.")
+        .doc("6.2.0", "Moves an element from one list to another. Blocks while the source is empty.")
         .args(&[SOURCE, DESTINATION, WHEREFROM, WHERETO, TIMEOUT]),
     data("blmovem", -6, list::blmovem, WRITE.with(Flags::BLOCKING))
         .keys(MOVED)
         .propagate(Propagate::Effects)
-        .doc("8.10.0", "Moves several elements from one list to another, waiting for them to arrive.")
+        .doc("8.10.0", "Moves several elements from one list to another. Blocks until they arrive.")
         .complexity("O(N), N = elements moved")
         .args(&[SOURCE, DESTINATION, WHEREFROM, WHERETO, TIMEOUT, HOW_MANY]),
     data("blmpop", -5, list::blmpop, MODIFY.with(Flags::BLOCKING).with(Flags::MOVABLEKEYS))
         .keys(&[KeySpec::keynum(RW_ACCESS_DELETE, 2)])
         .propagate(Propagate::Effects)
-        .doc("7.0.0", "Takes elements off the first list that has any, waiting for one to arrive.")
+        .doc("7.0.0", "Pops elements from the first non-empty list. Blocks while all are empty.")
         .complexity("O(N+M), N = keys, M = elements taken")
         .args(&[
             TIMEOUT,
@@ -61,31 +61,31 @@ pub const LIST: &[CommandSpec] = &[
     data("blpop", -3, list::blpop, MODIFY.with(Flags::BLOCKING))
         .keys(&[KeySpec::range(RW_ACCESS_DELETE, 1, -2, 1)])
         .propagate(Propagate::Effects)
-        .doc("2.0.0", "Takes the first element off the first list that has any, waiting for one to arrive.")
+        .doc("2.0.0", "Pops the head of the first non-empty list. Blocks while all are empty.")
         .complexity("O(N), N = keys")
         .history(&[("6.0.0", "fractions of a second as timeout")])
         .args(&[KEY.multiple(), TIMEOUT]),
     data("brpop", -3, list::brpop, MODIFY.with(Flags::BLOCKING))
         .keys(&[KeySpec::range(RW_ACCESS_DELETE, 1, -2, 1)])
         .propagate(Propagate::Effects)
-        .doc("2.0.0", "Takes the last element off the first list that has any, waiting for one to arrive.")
+        .doc("2.0.0", "Pops the tail of the first non-empty list. Blocks while all are empty.")
         .complexity("O(N), N = keys")
         .history(&[("6.0.0", "fractions of a second as timeout")])
         .args(&[KEY.multiple(), TIMEOUT]),
     data("brpoplpush", 4, list::brpoplpush, WRITE.with(Flags::BLOCKING))
         .keys(MOVED)
         .propagate(Propagate::Effects)
-        .doc("2.2.0", "Moves the last element of a list to the front of another, waiting for one to arrive.")
+        .doc("2.2.0", "Works like RPOPLPUSH, but blocks while the source is empty.")
         .deprecated("6.2.0", "`BLMOVE` with `RIGHT` and `LEFT`")
         .history(&[("6.0.0", "fractions of a second as timeout")])
         .args(&[SOURCE, DESTINATION, TIMEOUT]),
     data("lindex", 3, list::lindex, READ)
-        .doc("1.0.0", "Answers the element at an index.")
+        .doc("1.0.0", "Returns the element at an index.")
         .complexity("O(N), N = elements walked over; O(1) at both ends")
         .args(&[KEY, Arg::integer("index")]),
     data("linsert", 5, list::linsert, WRITE)
         .keys(&[key(RW_INSERT)])
-        .doc("2.2.0", "Inserts an element beside another.")
+        .doc("2.2.0", "Inserts an element before or after another element.")
         .complexity("O(N), N = elements before the one looked for")
         .args(&[
             KEY,
@@ -110,7 +110,7 @@ pub const LIST: &[CommandSpec] = &[
     data("lmpop", -4, list::lmpop, MODIFY.with(Flags::MOVABLEKEYS))
         .keys(&[KeySpec::keynum(RW_ACCESS_DELETE, 1)])
         .propagate(Propagate::Effects)
-        .doc("7.0.0", "Takes elements off the first list that has any.")
+        .doc("7.0.0", "Pops elements from the first non-empty list.")
         .complexity("O(N+M), N = keys, M = elements taken")
         .args(&[
             Arg::integer("numkeys"),
@@ -120,7 +120,7 @@ pub const LIST: &[CommandSpec] = &[
         ]),
     data("lpop", -2, list::lpop, MODIFY.fast())
         .keys(&[key(RW_ACCESS_DELETE)])
-        .doc("1.0.0", "Takes elements off the front of a list.")
+        .doc("1.0.0", "Removes and returns the first elements of a list.")
         .complexity("O(N), N = elements taken")
         .history(&[("6.2.0", "takes a count")])
         .args(&[KEY, Arg::integer("count").optional().since("6.2.0")]),
@@ -136,7 +136,7 @@ pub const LIST: &[CommandSpec] = &[
         ]),
     data("lpush", -3, list::lpush, WRITE.fast())
         .keys(&[key(RW_INSERT)])
-        .doc("1.0.0", "Adds elements at the front of a list, made if missing.")
+        .doc("1.0.0", "Adds elements at the front of a list. Creates the key if needed.")
         .complexity("O(N), N = elements added")
         .history(&[("2.4.0", "takes several elements")])
         .args(&[KEY, ELEMENT.multiple()]),
@@ -147,7 +147,7 @@ pub const LIST: &[CommandSpec] = &[
         .history(&[("4.0.0", "takes several elements")])
         .args(&[KEY, ELEMENT.multiple()]),
     data("lrange", 4, list::lrange, READ)
-        .doc("1.0.0", "Answers the elements between two indexes.")
+        .doc("1.0.0", "Returns the elements between two indexes.")
         .complexity("O(S+N), S = distance to the first, N = elements answered")
         .args(&[KEY, Arg::integer("start"), Arg::integer("stop")]),
     data("lrem", 4, list::lrem, MODIFY)
@@ -167,7 +167,7 @@ pub const LIST: &[CommandSpec] = &[
         .args(&[KEY, Arg::integer("start"), Arg::integer("stop")]),
     data("rpop", -2, list::rpop, MODIFY.fast())
         .keys(&[key(RW_ACCESS_DELETE)])
-        .doc("1.0.0", "Takes elements off the end of a list.")
+        .doc("1.0.0", "Removes and returns the last elements of a list.")
         .complexity("O(N), N = elements taken")
         .history(&[("6.2.0", "takes a count")])
         .args(&[KEY, Arg::integer("count").optional().since("6.2.0")]),
@@ -178,7 +178,7 @@ pub const LIST: &[CommandSpec] = &[
         .args(&[SOURCE, DESTINATION]),
     data("rpush", -3, list::rpush, WRITE.fast())
         .keys(&[key(RW_INSERT)])
-        .doc("1.0.0", "Adds elements at the end of a list, made if missing.")
+        .doc("1.0.0", "Adds elements at the end of a list. Creates the key if needed.")
         .complexity("O(N), N = elements added")
         .history(&[("2.4.0", "takes several elements")])
         .args(&[KEY, ELEMENT.multiple()]),

@@ -16,18 +16,18 @@ pub const MODULE: &[CommandSpec] =
         CommandSpec::help("module", "Lists the MODULE subcommands.", "5.0.0"),
         server("list", 2, ServerOp::Module(ModuleOp::List))
             .flags(ADMIN)
-            .doc("4.0.0", "Lists the modules of Redis whose commands are here.")
+            .doc("4.0.0", "Lists the Redis modules whose commands are built in.")
             .tips(UNORDERED),
         server("load", -3, ServerOp::Module(ModuleOp::Load))
             .flags(ADMIN.with(Flags::NO_ASYNC_LOADING))
-            .doc("4.0.0", "Answers that modules cannot be loaded.")
+            .doc("4.0.0", "Returns an error, because modules cannot be loaded.")
             .args(&[Arg::string("path"), Arg::string("arg").optional().multiple()]),
         server("loadex", -3, ServerOp::Module(ModuleOp::Loadex))
             .flags(ADMIN.with(Flags::NO_ASYNC_LOADING))
-            .doc("7.0.0", "Answers that modules cannot be loaded.")
+            .doc("7.0.0", "Returns an error, because modules cannot be loaded.")
             .args(&[Arg::string("path"), Arg::string("arg").optional().multiple()]),
         server("unload", 3, ServerOp::BY_NAME)
             .flags(ADMIN.with(Flags::NO_ASYNC_LOADING))
-            .doc("4.0.0", "Answers that there are no modules.")
+            .doc("4.0.0", "Returns an error, because modules cannot be unloaded.")
             .args(&[Arg::string("name")]),
     ])];

@@ -24,7 +24,7 @@ const MESSAGE: Arg = Arg::string("message");
 pub const PUBSUB: &[CommandSpec] = &[
     server("psubscribe", -2, ServerOp::Pubsub(PubsubOp::Psubscribe))
         .flags(LISTENING.with(internal::SENTINEL))
-        .doc("2.0.0", "Listens to the channels that fit patterns.")
+        .doc("2.0.0", "Subscribes to the channels that match patterns.")
         .complexity("O(N), N = patterns of this call")
         .args(&[PATTERN.multiple()]),
     engine("publish", 3, EngineOp::Publish)
@@ -37,7 +37,7 @@ pub const PUBSUB: &[CommandSpec] = &[
         .subcommands(SUBCOMMANDS),
     server("punsubscribe", -1, ServerOp::Pubsub(PubsubOp::Punsubscribe))
         .flags(LISTENING.with(internal::SENTINEL))
-        .doc("2.0.0", "Stops listening to patterns, all when none is named.")
+        .doc("2.0.0", "Unsubscribes from the given patterns, or from all patterns.")
         .complexity("O(N), N = patterns")
         .args(&[PATTERN.multiple().optional()]),
     engine("spublish", 3, EngineOp::Spublish)
@@ -49,23 +49,23 @@ pub const PUBSUB: &[CommandSpec] = &[
     server("ssubscribe", -2, ServerOp::Pubsub(PubsubOp::Ssubscribe))
         .flags(LISTENING)
         .keys(SHARD_CHANNELS)
-        .doc("7.0.0", "Listens to sharded channels.")
+        .doc("7.0.0", "Subscribes to sharded channels.")
         .complexity("O(N), N = sharded channels of this call")
         .args(&[SHARD_CHANNEL.multiple()]),
     server("subscribe", -2, ServerOp::Pubsub(PubsubOp::Subscribe))
         .flags(LISTENING.with(internal::SENTINEL))
-        .doc("2.0.0", "Listens to channels.")
+        .doc("2.0.0", "Subscribes to channels.")
         .complexity("O(N), N = channels of this call")
         .args(&[CHANNEL.multiple()]),
     server("sunsubscribe", -1, ServerOp::Pubsub(PubsubOp::Sunsubscribe))
         .flags(LISTENING)
         .keys(SHARD_CHANNELS)
-        .doc("7.0.0", "Stops listening to sharded channels, all when none is named.")
+        .doc("7.0.0", "Unsubscribes from the given sharded channels, or from all of them.")
         .complexity("O(N), N = sharded channels")
         .args(&[SHARD_CHANNEL.multiple().optional()]),
     server("unsubscribe", -1, ServerOp::Pubsub(PubsubOp::Unsubscribe))
         .flags(LISTENING.with(internal::SENTINEL))
-        .doc("2.0.0", "Stops listening to channels, all when none is named.")
+        .doc("2.0.0", "Unsubscribes from the given channels, or from all channels.")
         .complexity("O(N), N = channels")
         .args(&[CHANNEL.multiple().optional()]),
 ];
@@ -79,7 +79,7 @@ const SUBCOMMANDS: &[CommandSpec] = &[
     CommandSpec::help("pubsub", "Lists the PUBSUB subcommands.", "6.2.0"),
     server("numpat", 2, ServerOp::Pubsub(PubsubOp::Numpat))
         .flags(LOOKING)
-        .doc("2.8.0", "Counts the different patterns listened to."),
+        .doc("2.8.0", "Counts the distinct patterns that have subscribers."),
     server("numsub", -2, ServerOp::Pubsub(PubsubOp::Numsub))
         .flags(LOOKING)
         .doc("2.8.0", "Counts the subscribers of channels.")

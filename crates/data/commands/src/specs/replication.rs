@@ -40,32 +40,32 @@ pub const REPLICATION: &[CommandSpec] = &[
                 .with(internal::WHILE_LOADING),
         )
         .categories(DANGEROUS)
-        .doc("2.8.0", "Makes the connection a replica's, which has a part of the stream.")
+        .doc("2.8.0", "Starts or resumes replication. Replicas send it to their primary.")
         .complexity("")
         .args(&[Arg::string("replicationid"), Arg::integer("offset")]),
     server("replconf", -1, ServerOp::Replication(ReplicationOp::Replconf))
         .flags(ADMIN_ANY_STATE.with(Flags::ALLOW_BUSY))
         .categories(DANGEROUS)
-        .doc("3.0.0", "Tells about the replica at the other end of the connection."),
+        .doc("3.0.0", "Sets options of a replication link. Replicas send it to their primary."),
     server("replicaof", 3, ServerOp::Replication(ReplicationOp::Replicaof))
         .flags(FOLLOWS)
         .categories(DANGEROUS)
-        .doc("5.0.0", "Makes this server, or the whole deployment, the replica of another, or of none.")
+        .doc("5.0.0", "Makes this server or deployment a replica of another server, or ends that.")
         .args(TARGET),
     server("role", 1, ServerOp::Replication(ReplicationOp::Role))
         .flags(NOSCRIPT_ANY_STATE.with(Flags::FAST).with(internal::SENTINEL))
         .categories(Categories::ADMIN.with(DANGEROUS))
-        .doc("2.8.12", "Tells whether this server is a primary or a replica, and of whom."),
+        .doc("2.8.12", "Returns the server's replication role, with its primary or its replicas."),
     server("slaveof", 3, ServerOp::Replication(ReplicationOp::Replicaof))
         .flags(FOLLOWS)
         .categories(DANGEROUS)
-        .doc("1.0.0", "Makes this server the replica of another, or of none.")
+        .doc("1.0.0", "Makes this server a replica of another server, or ends that.")
         .deprecated("5.0.0", "`REPLICAOF`")
         .args(TARGET),
     server("sync", 1, ServerOp::Replication(ReplicationOp::Sync))
         .flags(Flags::ADMIN.with(Flags::NOSCRIPT).with(Flags::NO_ASYNC_LOADING).with(Flags::NO_MULTI))
         .categories(DANGEROUS)
-        .doc("1.0.0", "Makes the connection a replica's, beginning with a snapshot.")
+        .doc("1.0.0", "Starts replication with a full sync. Replicas send it to their primary.")
         .complexity(""),
 ];
 
@@ -74,16 +74,13 @@ pub const WAITING: &[CommandSpec] = &[
     server("wait", 3, ServerOp::Replication(ReplicationOp::Wait))
         .flags(Flags::BLOCKING)
         .categories(Categories::CONNECTION)
-        .doc("3.0.0", "Waits until so many replicas have what this connection has written.")
+        .doc("3.0.0", "Waits until the given number of replicas have this connection's writes.")
         .args(&[Arg::integer("numreplicas"), Arg::integer("timeout")])
         .tips(&["request_policy:all_shards", "response_policy:agg_min"]),
     server("waitaof", 4, ServerOp::Replication(ReplicationOp::Waitaof))
         .flags(Flags::BLOCKING)
         .categories(Categories::CONNECTION)
-        .doc(
-            "7.2.0",
-            "Waits until what this connection has written is in append-only files, here and at replicas.",
-        )
+        .doc("7.2.0", "Waits until this connection's writes are in local or replicas' append-only files.")
         .args(&[Arg::integer("numlocal"), Arg::integer("numreplicas"), Arg::integer("timeout")])
         .tips(&["request_policy:all_shards", "response_policy:agg_min"]),
 ];

@@ -45,25 +45,25 @@ const BY_HASH: &[Arg] = &[Arg::string("sha1"), Arg::integer("numkeys"), KEYS, AR
 pub const SCRIPTING: &[CommandSpec] = &[
     eval("eval", ScriptOp::Eval, WRITES, &[ANY_WITH_NOTES]).doc("2.6.0", "Runs a script.").args(BY_BODY),
     eval("eval_ro", ScriptOp::EvalRo, READS, &[READ_WITH_NOTES])
-        .doc("7.0.0", "Runs a script that changes nothing.")
+        .doc("7.0.0", "Runs a read-only script.")
         .args(BY_BODY),
     eval("evalsha", ScriptOp::Evalsha, WRITES, &[ANY])
-        .doc("2.6.0", "Runs a script that the server knows, by its hash.")
+        .doc("2.6.0", "Runs a cached script, given its SHA1 digest.")
         .args(BY_HASH),
     eval("evalsha_ro", ScriptOp::EvalshaRo, READS, &[READ])
-        .doc("7.0.0", "Runs a script that the server knows, by its hash; it changes nothing.")
+        .doc("7.0.0", "Runs a cached read-only script, given its SHA1 digest.")
         .args(BY_HASH),
     eval("fcall", ScriptOp::Fcall, WRITES, &[ANY_WITH_NOTES])
         .doc("7.0.0", "Calls a function of a library.")
         .args(BY_NAME),
     eval("fcall_ro", ScriptOp::FcallRo, READS, &[READ_WITH_NOTES])
-        .doc("7.0.0", "Calls a function that changes nothing.")
+        .doc("7.0.0", "Calls a read-only function.")
         .args(BY_NAME),
     container("script", -2)
         .doc("2.6.0", "Groups the commands about the scripts that the server knows.")
         .subcommands(&[
             sub("debug", 3, ScriptOp::Debug, Flags::NONE)
-                .doc("3.2.0", "Is refused, but for NO: there is no debugger.")
+                .doc("3.2.0", "Accepts only the mode NO, because there is no debugger.")
                 .args(&[Arg::one_of(
                     "mode",
                     &[
@@ -73,27 +73,27 @@ pub const SCRIPTING: &[CommandSpec] = &[
                     ],
                 )]),
             sub("exists", -3, ScriptOp::Exists, Flags::NONE)
-                .doc("2.6.0", "Tells which of these scripts the server knows.")
+                .doc("2.6.0", "Tells which of these scripts are in the script cache.")
                 .complexity("O(N), N = scripts")
                 .args(&[Arg::string("sha1").multiple()])
                 .tips(&["request_policy:all_shards", "response_policy:agg_logical_and"]),
             sub("flush", -2, ScriptOp::Flush, Flags::NONE)
-                .doc("2.6.0", "Forgets all scripts.")
+                .doc("2.6.0", "Empties the script cache.")
                 .complexity("O(N), N = scripts")
                 .args(&[FLUSH_TYPE.since("6.2.0")])
                 .tips(ALL_NODES),
             CommandSpec::help("script", "Lists the SCRIPT subcommands.", "5.0.0")
                 .categories(Categories::SCRIPTING),
             sub("kill", 2, ScriptOp::Kill, Flags::ALLOW_BUSY)
-                .doc("2.6.0", "Ends a script that runs and has written nothing yet.")
+                .doc("2.6.0", "Stops a running script, if it has not written anything yet.")
                 .tips(&["request_policy:all_shards", "response_policy:one_succeeded"]),
             sub("load", 3, ScriptOp::Load, Flags::STALE)
-                .doc("2.6.0", "Has the server know a script, and answers its hash.")
+                .doc("2.6.0", "Adds a script to the script cache, and returns its SHA1 digest.")
                 .complexity("O(N), N = bytes")
                 .args(&[Arg::string("script")])
                 .tips(ALL_NODES),
             sub("show", 3, ScriptOp::Show, Flags::NONE)
-                .doc("7.4.0", "Answers the script of this hash, as in Valkey.")
+                .doc("7.4.0", "Returns the source of a cached script, as in Valkey.")
                 .args(&[Arg::string("sha1")]),
         ]),
 ];

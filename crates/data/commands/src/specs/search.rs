@@ -67,7 +67,7 @@ pub const SEARCH: &[CommandSpec] = &[
         .doc("8.0.0", "Lists the search indexes.")
         .complexity("O(N), N = indexes"),
     data("ft._shardread", -3, read::shard_read, READ_HERE.with(FOR_NODES))
-        .doc("8.0.0", "Runs the part of one shard in a search of a cluster.")
+        .doc("8.0.0", "Runs one shard's part of a search in a cluster. Nodes use it internally.")
         .complexity(BY_MATCHES)
         .args(SHARD)
         .system(),
@@ -80,13 +80,13 @@ pub const SEARCH: &[CommandSpec] = &[
         .complexity(BY_MATCHES)
         .args(QUERY),
     data("ft.aliasadd", 3, of_kind!(change::change, AliasAdd), WRITE.with(Flags::DENYOOM))
-        .doc("8.0.0", "Gives an index another name.")
+        .doc("8.0.0", "Adds an alias to an index.")
         .args(&[ALIAS, INDEX]),
     data("ft.aliasdel", 2, of_kind!(change::change, AliasDel), WRITE)
         .doc("8.0.0", "Removes an alias of an index.")
         .args(&[ALIAS]),
     data("ft.aliasupdate", 3, of_kind!(change::change, AliasUpdate), WRITE.with(Flags::DENYOOM))
-        .doc("8.0.0", "Makes an alias stand for this index.")
+        .doc("8.0.0", "Points an alias to this index.")
         .args(&[ALIAS, INDEX]),
     data("ft.alter", -5, of_kind!(change::change, Alter), WRITE.with(Flags::DENYOOM))
         .doc("8.0.0", "Adds fields to an index.")
@@ -122,7 +122,7 @@ pub const SEARCH: &[CommandSpec] = &[
         .complexity("O(N), N = words")
         .args(&[DICTIONARY]),
     data("ft.dropindex", -2, of_kind!(change::change, DropIndex), WRITE.categories(DROPS))
-        .doc("8.0.0", "Drops an index, and with DD its documents.")
+        .doc("8.0.0", "Drops an index. With DD, it also deletes the documents.")
         .complexity("O(1), or with DD O(N), N = documents")
         .args(DROP),
     data("ft.explain", -3, read::explain, READ).doc("8.0.0", "Shows how a query is understood.").args(QUERY),
@@ -147,7 +147,7 @@ pub const SEARCH: &[CommandSpec] = &[
         .complexity(BY_MATCHES)
         .args(QUERY),
     data("ft.spellcheck", -3, terms::spell_check, READ)
-        .doc("8.0.0", "Suggests words for those of a query that the index lacks.")
+        .doc("8.0.0", "Suggests corrections for the words of a query that are not in the index.")
         .complexity("O(N * M), N = words of the query, M = words of the index")
         .args(QUERY),
     data("ft.sugadd", -4, suggestions::add, CommandSpec::writer(Categories::SEARCH))

@@ -16,7 +16,7 @@ pub const SERVER: &[CommandSpec] = &[
         .doc("1.0.0", "Rewrites the append-only file in the background."),
     server("bgsave", -1, ServerOp::Persistence(PersistenceOp::Bgsave))
         .flags(STARTS_SNAPSHOT)
-        .doc("1.0.0", "Saves the data to a file while the server goes on.")
+        .doc("1.0.0", "Saves the data to a file in the background.")
         .history(&[("3.2.2", "option `SCHEDULE`")])
         .args(&[Arg::one_of(
             "operation",
@@ -47,14 +47,14 @@ pub const SERVER: &[CommandSpec] = &[
                 .flags(ANY_STATE)
                 .on_sentinel_port()
                 .categories(Categories::CONNECTION)
-                .doc("2.8.13", "Tells which words of a call are keys.")
+                .doc("2.8.13", "Tells which arguments of a call are keys.")
                 .complexity("O(N), N = words of the call")
                 .args(&[Arg::string("command"), Arg::string("arg").optional().multiple()]),
             server("getkeysandflags", -3, ServerOp::Command(CommandOp::Getkeysandflags))
                 .flags(ANY_STATE)
                 .on_sentinel_port()
                 .categories(Categories::CONNECTION)
-                .doc("7.0.0", "Tells which words of a call are keys, and how they are used.")
+                .doc("7.0.0", "Tells which arguments of a call are keys, and how they are used.")
                 .complexity("O(N), N = words of the call")
                 .args(&[Arg::string("command"), Arg::string("arg").optional().multiple()]),
             CommandSpec::help("command", "Lists the COMMAND subcommands.", "5.0.0")
@@ -90,7 +90,7 @@ pub const SERVER: &[CommandSpec] = &[
     container("config", -2).doc("2.0.0", "Groups the commands about settings.").subcommands(&[
         server("get", -3, ServerOp::Config(ConfigOp::Get))
             .flags(ADMIN_ANY_STATE)
-            .doc("2.0.0", "Answers the settings whose names match.")
+            .doc("2.0.0", "Returns the settings whose names match.")
             .complexity("O(N), N = patterns given")
             .history(&[("7.0.0", "takes several patterns")])
             .args(&[Arg::string("parameter").multiple()]),
@@ -120,7 +120,7 @@ pub const SERVER: &[CommandSpec] = &[
         // Counts keys; inside a transaction that needs its locks.
         .flags(ANY_STATE.with(internal::ALL_PARTITIONS).with(internal::SENTINEL))
         .categories(Categories::DANGEROUS)
-        .doc("1.0.0", "Answers facts and statistics about the server.")
+        .doc("1.0.0", "Returns facts and statistics about the server.")
         .history(&[("7.0.0", "takes several sections")])
         .args(&[Arg::string("section").optional().multiple()])
         .tips(&["nondeterministic_output", "request_policy:all_shards", "response_policy:special"]),
@@ -134,7 +134,7 @@ pub const SERVER: &[CommandSpec] = &[
         .subcommands(&[
             server("doctor", 2, ServerOp::Latency(LatencyOp::Doctor))
                 .flags(ADMIN_ANY_STATE)
-                .doc("2.8.13", "Explains in words what the latency events hint at.")
+                .doc("2.8.13", "Returns a readable analysis of the latency events.")
                 .tips(&["nondeterministic_output", "request_policy:all_nodes", "response_policy:special"]),
             server("graph", 3, ServerOp::Latency(LatencyOp::Graph))
                 .flags(ADMIN_ANY_STATE)
@@ -144,22 +144,22 @@ pub const SERVER: &[CommandSpec] = &[
             CommandSpec::help("latency", "Lists the LATENCY subcommands.", "2.8.13"),
             server("histogram", -2, ServerOp::Latency(LatencyOp::Histogram))
                 .flags(ADMIN_ANY_STATE)
-                .doc("7.0.0", "Answers how long calls of commands took, as histograms.")
+                .doc("7.0.0", "Returns how long calls of commands took, as histograms.")
                 .complexity("O(N), N = commands with calls")
                 .args(&[Arg::string("command").optional().multiple()])
                 .tips(&["nondeterministic_output", "request_policy:all_nodes", "response_policy:special"]),
             server("history", 3, ServerOp::Latency(LatencyOp::History))
                 .flags(ADMIN_ANY_STATE)
-                .doc("2.8.13", "Answers the samples of a latency event.")
+                .doc("2.8.13", "Returns the samples of a latency event.")
                 .args(&[Arg::string("event")])
                 .tips(&["nondeterministic_output", "request_policy:all_nodes", "response_policy:special"]),
             server("latest", 2, ServerOp::Latency(LatencyOp::Latest))
                 .flags(ADMIN_ANY_STATE)
-                .doc("2.8.13", "Answers the newest sample of each latency event.")
+                .doc("2.8.13", "Returns the newest sample of each latency event.")
                 .tips(&["nondeterministic_output", "request_policy:all_nodes", "response_policy:special"]),
             server("reset", -2, ServerOp::Latency(LatencyOp::Reset))
                 .flags(ADMIN_ANY_STATE)
-                .doc("2.8.13", "Forgets the samples of latency events.")
+                .doc("2.8.13", "Discards the samples of latency events.")
                 .args(&[Arg::string("event").optional().multiple()])
                 .tips(&["request_policy:all_nodes", "response_policy:agg_sum"]),
         ]),
@@ -170,12 +170,12 @@ pub const SERVER: &[CommandSpec] = &[
         .args(&[Arg::integer("version").token("VERSION").optional()]),
     server("monitor", 1, ServerOp::Pubsub(PubsubOp::Monitor))
         .flags(ADMIN_ANY_STATE)
-        .doc("1.0.0", "Shows every call the server runs, as it runs."),
+        .doc("1.0.0", "Streams every command that the server runs."),
     CommandSpec {
         name: "restore-asking",
         flags: RESTORE.flags.with(Flags::ASKING),
         doc: Doc::new(
-            "RESTORE into a slot that is being imported, without a call of ASKING before.",
+            "Runs RESTORE in a slot that is being imported, without a preceding ASKING.",
             "3.0.0",
             "as RESTORE",
         )
@@ -190,11 +190,11 @@ pub const SERVER: &[CommandSpec] = &[
     },
     server("save", 1, ServerOp::Persistence(PersistenceOp::Save))
         .flags(Flags::ADMIN.with(Flags::NOSCRIPT).with(Flags::NO_ASYNC_LOADING).with(Flags::NO_MULTI))
-        .doc("1.0.0", "Saves the data to a file, and answers when that is done.")
+        .doc("1.0.0", "Saves the data to a file, and replies when that is done.")
         .complexity("O(N), N = keys"),
     server("shutdown", -1, ServerOp::Persistence(PersistenceOp::Shutdown))
         .flags(ADMIN_ANY_STATE.with(Flags::NO_MULTI).with(Flags::ALLOW_BUSY))
-        .doc("1.0.0", "Ends the server, saving the data or not.")
+        .doc("1.0.0", "Stops the server, with or without saving the data.")
         .complexity("O(N) when saving, N = keys; else O(1)")
         .history(&[("7.0.0", "options `NOW`, `FORCE` and `ABORT`")])
         .args(&[
@@ -213,7 +213,7 @@ pub const SERVER: &[CommandSpec] = &[
         &[
             server("get", -2, ServerOp::Slowlog(SlowlogOp::Get))
                 .flags(Flags::ADMIN.with(Flags::LOADING).with(Flags::STALE))
-                .doc("2.2.12", "Answers entries of the slow log.")
+                .doc("2.2.12", "Returns entries of the slow log.")
                 .complexity("O(N), N = entries answered")
                 .history(&[("4.0.0", "tells the client's address and name")])
                 .args(&[Arg::integer("count").optional()])
@@ -232,6 +232,6 @@ pub const SERVER: &[CommandSpec] = &[
     ),
     server("time", 1, ServerOp::Time)
         .flags(ANY_STATE.with(Flags::FAST))
-        .doc("2.6.0", "Answers the server's clock.")
+        .doc("2.6.0", "Returns the current time.")
         .tips(NONDETERMINISTIC),
 ];

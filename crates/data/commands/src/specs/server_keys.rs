@@ -40,11 +40,11 @@ pub const SERVER_KEYS: &[CommandSpec] = &[
     container("memory", -2).doc("4.0.0", "Groups the commands about memory.").subcommands(&[
         server("doctor", 2, ServerOp::Memory(MemoryOp::Doctor))
             .flags(internal::ALL_PARTITIONS)
-            .doc("4.0.0", "Explains in words what the use of memory hints at.")
+            .doc("4.0.0", "Returns a readable analysis of the server's use of memory.")
             .tips(&["nondeterministic_output", "request_policy:all_shards", "response_policy:special"]),
         CommandSpec::help("memory", "Lists the MEMORY subcommands.", "4.0.0"),
         server("malloc-stats", 2, ServerOp::Memory(MemoryOp::MallocStats))
-            .doc("4.0.0", "Answers what the allocator tells about itself.")
+            .doc("4.0.0", "Returns the statistics of the allocator.")
             .complexity("By the allocator; may be slow")
             .tips(&["nondeterministic_output", "request_policy:all_shards", "response_policy:special"]),
         server("purge", 2, ServerOp::Memory(MemoryOp::Purge))
@@ -53,12 +53,12 @@ pub const SERVER_KEYS: &[CommandSpec] = &[
             .tips(ALL_SHARDS),
         server("stats", 2, ServerOp::Memory(MemoryOp::Stats))
             .flags(internal::ALL_PARTITIONS)
-            .doc("4.0.0", "Answers where memory goes.")
+            .doc("4.0.0", "Returns details of the server's use of memory.")
             .tips(&["nondeterministic_output", "request_policy:all_shards", "response_policy:special"]),
         data("usage", -3, generic::memory_usage, CommandSpec::EMPTY)
             .flags(Flags::READONLY)
             .keys(&[KeySpec::range(KeyFlags::RO, 2, 0, 1)])
-            .doc("4.0.0", "Estimates the bytes a key and its value take.")
+            .doc("4.0.0", "Estimates how many bytes a key and its value take.")
             .complexity("O(N), N = samples")
             .args(&[KEY, Arg::integer("count").token("SAMPLES").optional()]),
     ]),

@@ -38,11 +38,11 @@ pub const SET_MEMBERS: &[CommandSpec] = &[
         .complexity(GIVEN)
         .args(&[KEY, Arg::unix_time("unix-time-seconds"), EXPIRE_CONDITION, MEMBERS]),
     data("sexpiretime", -5, set_expiry::sexpiretime, READ.fast())
-        .doc("8.12.0", "Answers when members of a set expire, in Unix seconds.")
+        .doc("8.12.0", "Returns when members of a set expire, in Unix seconds.")
         .complexity(GIVEN)
         .args(&[KEY, MEMBERS]),
     data("spersist", -5, set_expiry::spersist, CHANGE_EXPIRY)
-        .doc("8.12.0", "Lets members of a set stay for ever.")
+        .doc("8.12.0", "Removes the expiry of members of a set.")
         .complexity(GIVEN)
         .args(&[KEY, MEMBERS]),
     data("spexpire", -6, set_expiry::spexpire, CHANGE_EXPIRY)
@@ -54,16 +54,16 @@ pub const SET_MEMBERS: &[CommandSpec] = &[
         .complexity(GIVEN)
         .args(&[KEY, Arg::unix_time("unix-time-milliseconds"), EXPIRE_CONDITION, MEMBERS]),
     data("spexpiretime", -5, set_expiry::spexpiretime, READ.fast())
-        .doc("8.12.0", "Answers when members of a set expire, in Unix milliseconds.")
+        .doc("8.12.0", "Returns when members of a set expire, in Unix milliseconds.")
         .complexity(GIVEN)
         .args(&[KEY, MEMBERS]),
     data("spttl", -5, set_expiry::spttl, READ.fast())
-        .doc("8.12.0", "Answers in how many milliseconds members of a set expire.")
+        .doc("8.12.0", "Returns the time to live of members of a set in milliseconds.")
         .complexity(GIVEN)
         .args(&[KEY, MEMBERS])
         .tips(NONDETERMINISTIC),
     data("sttl", -5, set_expiry::sttl, READ.fast())
-        .doc("8.12.0", "Answers in how many seconds members of a set expire.")
+        .doc("8.12.0", "Returns the time to live of members of a set in seconds.")
         .complexity(GIVEN)
         .args(&[KEY, MEMBERS])
         .tips(NONDETERMINISTIC),

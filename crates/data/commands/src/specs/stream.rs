@@ -68,16 +68,13 @@ const fn streams(start_from: i32) -> KeySpec {
 pub const STREAM: &[CommandSpec] = &[
     data("xack", -4, stream::xack, MODIFY.fast())
         .keys(&[key(RW_UPDATE)])
-        .doc("5.0.0", "Takes entries off what is pending in a group.")
+        .doc("5.0.0", "Acknowledges entries, which removes them from a group's pending entries.")
         .complexity("O(1) for each id")
         .args(&[KEY, GROUP, IDS]),
     data("xackdel", -6, stream::xackdel, MODIFY.fast())
         .keys(&[key(RW_UPDATE.with(KeyFlags::DELETE))])
         .propagate(Propagate::Effects)
-        .doc(
-            "8.2.0",
-            "Takes entries off what is pending in a group, and deletes them as far as other groups allow.",
-        )
+        .doc("8.2.0", "Acknowledges entries in a group and deletes them, with options for other groups.")
         .complexity("O(1) for each id and group")
         .args(&[KEY, GROUP, CONDITION, COUNTED_IDS]),
     data("xadd", -5, stream::xadd, WRITE.fast())
@@ -85,7 +82,7 @@ pub const STREAM: &[CommandSpec] = &[
             key(RW_UPDATE).notes("The key is updated rather than inserted to, since the command may trim")
         ])
         .propagate(Propagate::Effects)
-        .doc("5.0.0", "Appends an entry to a stream, made if missing, and trims it on demand.")
+        .doc("5.0.0", "Appends an entry to a stream, and can trim it. Creates the stream if needed.")
         .complexity("O(1), and O(N) when trimming, N = entries removed")
         .history(&[
             ("6.2.0", "takes `NOMKSTREAM`, `MINID` and `LIMIT`"),
@@ -115,10 +112,7 @@ pub const STREAM: &[CommandSpec] = &[
     data("xautoclaim", -6, stream::xautoclaim, MODIFY.fast())
         .keys(&[key(RW_DELETE)])
         .propagate(Propagate::Effects)
-        .doc(
-            "6.2.0",
-            "Hands entries that were pending for long to another consumer, as many as are found in one step.",
-        )
+        .doc("6.2.0", "Finds pending entries that have been idle too long, and gives them to a consumer.")
         .complexity("O(N), N = count")
         .history(&[("7.0.0", "answers also which pending entries the stream has no more")])
         .args(&[KEY, GROUP, CONSUMER, MIN_IDLE, START, COUNT, JUSTID])
@@ -126,10 +120,7 @@ pub const STREAM: &[CommandSpec] = &[
     data("xcfgset", -2, stream::xcfgset, MODIFY.fast())
         .keys(&[key(RW_UPDATE)])
         .propagate(Propagate::Effects)
-        .doc(
-            "8.6.0",
-            "Sets for how long, and how many, messages of idempotent producers are remembered; forgets them.",
-        )
+        .doc("8.6.0", "Sets how long and how many idempotent message ids are kept, and clears them.")
         .args(&[
             KEY,
             Arg::integer("duration").token("IDMP-DURATION").optional(),
@@ -138,7 +129,7 @@ pub const STREAM: &[CommandSpec] = &[
     data("xclaim", -6, stream::xclaim, MODIFY.fast())
         .keys(&[key(RW_UPDATE)])
         .propagate(Propagate::Effects)
-        .doc("5.0.0", "Hands pending entries to another consumer.")
+        .doc("5.0.0", "Gives pending entries to another consumer.")
         .complexity("O(log N) for each id, N = pending entries of the group")
         .args(&[
             KEY,
@@ -156,30 +147,30 @@ pub const STREAM: &[CommandSpec] = &[
         .tips(NONDETERMINISTIC),
     data("xdel", -3, stream::xdel, MODIFY.fast())
         .keys(&[key(RW_DELETE)])
-        .doc("5.0.0", "Deletes entries and answers how many there were.")
+        .doc("5.0.0", "Deletes entries, and returns how many it has deleted.")
         .complexity("O(1) for each id")
         .args(&[KEY, IDS]),
     data("xdelex", -5, stream::xdelex, MODIFY.fast())
         .keys(&[key(RW_DELETE)])
         .propagate(Propagate::Effects)
-        .doc("8.2.0", "Deletes entries with regard to the groups that refer to them.")
+        .doc("8.2.0", "Deletes entries, with options for the consumer groups that refer to them.")
         .complexity("O(1) for each id and group")
         .args(&[KEY, CONDITION, COUNTED_IDS]),
     XGROUP,
     data("xidmprecord", 5, stream::xidmprecord, WRITE.fast())
         .keys(&[key(RW_UPDATE)])
         .propagate(Propagate::Effects)
-        .doc("8.6.2", "Notes which message of a producer an entry is; meant for append-only files.")
+        .doc("8.6.2", "Records the idempotent message id of an entry. Append-only files use it.")
         .args(&[KEY, Arg::string("pid"), Arg::string("iid"), Arg::string("stream-id")]),
     XINFO,
     data("xlen", 2, stream::xlen, READ.fast())
         .keys(&[key(KeyFlags::RO)])
-        .doc("5.0.0", "Answers the number of entries.")
+        .doc("5.0.0", "Returns the number of entries.")
         .args(&[KEY]),
     data("xnack", -7, stream::xnack, MODIFY.fast())
         .keys(&[key(RW_UPDATE)])
         .propagate(Propagate::Effects)
-        .doc("8.8.0", "Gives pending entries back, so that another consumer can have them at once.")
+        .doc("8.8.0", "Releases pending entries, so that another consumer can claim them at once.")
         .complexity("O(log(N)) for each id, N = pending entries")
         .args(&[
             KEY,
@@ -197,7 +188,7 @@ pub const STREAM: &[CommandSpec] = &[
             Arg::pure_token("force", "FORCE").optional(),
         ]),
     data("xpending", -3, stream::xpending, READ)
-        .doc("5.0.0", "Sums up or lists what a group has delivered and not seen acknowledged.")
+        .doc("5.0.0", "Summarizes or lists a group's pending entries. Idle times are in milliseconds.")
         .complexity("O(N), N = entries looked at; the summary O(M), M = consumers")
         .history(&[("6.2.0", "takes `IDLE` and exclusive ends of the interval")])
         .args(&[
@@ -217,27 +208,20 @@ pub const STREAM: &[CommandSpec] = &[
         ])
         .tips(NONDETERMINISTIC),
     data("xrange", -4, stream::xrange, READ)
-        .doc("5.0.0", "Answers the entries between two ids.")
+        .doc("5.0.0", "Returns the entries between two ids.")
         .complexity("O(N), N = entries answered")
         .history(&[("6.2.0", "takes exclusive ends")])
         .args(&[KEY, START, END, COUNT]),
     data("xread", -4, stream::xread, READ.with(Flags::BLOCKING).with(Flags::MOVABLEKEYS))
         .keys(&[streams(1)])
-        .doc(
-            "5.0.0",
-            "Answers the entries of streams above an id each; waits for one if there is none, on demand.",
-        )
+        .doc("5.0.0", "Returns the entries after a given id, from one or more streams. It can block.")
         .complexity("O(N), N = entries answered")
         .history(&[("8.10.0", "takes `MAXCOUNT` and `MAXSIZE`")])
         .args(&[COUNT, MAX_COUNT, MAX_SIZE, BLOCK, STREAMS]),
     data("xreadgroup", -7, stream::xreadgroup, MODIFY.with(Flags::BLOCKING).with(Flags::MOVABLEKEYS))
         .keys(&[streams(4)])
         .propagate(Propagate::Effects)
-        .doc(
-            "5.0.0",
-            "Answers entries that a group has not delivered, or what is pending for a consumer; waits on \
-             demand.",
-        )
+        .doc("5.0.0", "Returns new or pending entries to a consumer of a group. It can block.")
         .complexity("O(N), N = entries answered")
         .history(&[("8.4.0", "takes `CLAIM`"), ("8.10.0", "takes `MAXCOUNT` and `MAXSIZE`")])
         .args(&[
@@ -251,13 +235,13 @@ pub const STREAM: &[CommandSpec] = &[
             STREAMS,
         ]),
     data("xrevrange", -4, stream::xrevrange, READ)
-        .doc("5.0.0", "Answers the entries between two ids, newest first.")
+        .doc("5.0.0", "Returns the entries between two ids, newest first.")
         .complexity("O(N), N = entries answered")
         .history(&[("6.2.0", "takes exclusive ends")])
         .args(&[KEY, END, START, COUNT]),
     data("xsetid", -3, stream::xsetid, WRITE.fast())
         .keys(&[key(RW_UPDATE)])
-        .doc("5.0.0", "Sets the id that new entries must be above; meant for replication.")
+        .doc("5.0.0", "Sets the last id of a stream. Replication uses it.")
         .history(&[("7.0.0", "takes `ENTRIESADDED` and `MAXDELETEDID`")])
         .args(&[
             KEY,
@@ -283,16 +267,16 @@ const XGROUP: CommandSpec =
         data("create", -5, stream::xgroup_create, WRITE)
             .propagate(Propagate::Effects)
             .keys(&[KeySpec::range(RW_INSERT, 2, 0, 1)])
-            .doc("5.0.0", "Makes a consumer group.")
+            .doc("5.0.0", "Creates a consumer group.")
             .history(&[("7.0.0", "takes `ENTRIESREAD`")])
             .args(&[KEY, GROUP, GROUP_ID, Arg::pure_token("mkstream", "MKSTREAM").optional(), ENTRIES_READ]),
         data("createconsumer", 5, stream::xgroup_createconsumer, WRITE)
             .keys(&[KeySpec::range(RW_INSERT, 2, 0, 1)])
-            .doc("6.2.0", "Makes a consumer of a group.")
+            .doc("6.2.0", "Creates a consumer in a group.")
             .args(&[KEY, GROUP, CONSUMER]),
         data("delconsumer", 5, stream::xgroup_delconsumer, MODIFY)
             .keys(&[KeySpec::range(RW_DELETE, 2, 0, 1)])
-            .doc("5.0.0", "Removes a consumer with what is pending for it, and answers how much that was.")
+            .doc("5.0.0", "Removes a consumer and its pending entries, and returns their number.")
             .complexity("O(N), N = its pending entries")
             .args(&[KEY, GROUP, CONSUMER]),
         data("destroy", 4, stream::xgroup_destroy, MODIFY)
@@ -304,7 +288,7 @@ const XGROUP: CommandSpec =
         data("setid", -5, stream::xgroup_setid, MODIFY)
             .propagate(Propagate::Effects)
             .keys(&[KeySpec::range(RW_UPDATE, 2, 0, 1)])
-            .doc("5.0.0", "Sets what a group counts as delivered.")
+            .doc("5.0.0", "Sets the last delivered id of a group.")
             .history(&[("7.0.0", "takes `ENTRIESREAD`")])
             .args(&[KEY, GROUP, GROUP_ID, ENTRIES_READ]),
     ]);
@@ -327,7 +311,7 @@ const XINFO: CommandSpec =
         CommandSpec::help("xinfo", "Lists the XINFO subcommands.", "5.0.0").categories(Categories::STREAM),
         data("stream", -3, stream::xinfo_stream, READ)
             .keys(&[KeySpec::range(RO_ACCESS, 2, 0, 1)])
-            .doc("5.0.0", "Answers facts about a stream, or with FULL everything.")
+            .doc("5.0.0", "Describes a stream. With FULL, it includes entries and groups.")
             .history(&[
                 ("6.0.0", "takes `FULL`"),
                 (

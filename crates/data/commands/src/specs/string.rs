@@ -18,19 +18,19 @@ const CONDITION: Arg = Arg::one_of("condition", &[Arg::pure_token("nx", "NX"), A
 pub const STRING: &[CommandSpec] = &[
     data("append", 3, string::append, WRITE.fast())
         .keys(&[key(RW_INSERT)])
-        .doc("2.0.0", "Adds to the end of a string, made if missing.")
+        .doc("2.0.0", "Appends to a string. Creates the key if needed.")
         .complexity("O(1) amortized")
         .args(&[KEY, VALUE]),
     data("decr", 2, string::decr, WRITE.fast())
-        .doc("1.0.0", "Takes 1 from the integer at a key, which counts as 0 when missing.")
+        .doc("1.0.0", "Subtracts 1 from the integer at a key. A missing key counts as 0.")
         .args(&[KEY]),
     data("decrby", 3, string::decrby, WRITE.fast())
-        .doc("1.0.0", "Takes an amount from the integer at a key, which counts as 0 when missing.")
+        .doc("1.0.0", "Subtracts an amount from the integer at a key. A missing key counts as 0.")
         .args(&[KEY, Arg::integer("decrement")]),
     data("delex", -2, string::delex, MODIFY.fast())
         .keys(&[key(RW_DELETE)])
         .propagate(Propagate::Effects)
-        .doc("8.4.0", "Removes a key, perhaps only if it has a certain value.")
+        .doc("8.4.0", "Removes a key, optionally only if its value or digest meets a condition.")
         .complexity("O(N), N = bytes compared")
         .args(&[
             KEY,
@@ -48,41 +48,41 @@ pub const STRING: &[CommandSpec] = &[
     data("delifeq", 3, string::delifeq, MODIFY.fast())
         .keys(&[key(RM_DELETE)])
         .propagate(Propagate::Effects)
-        .doc("9.0.0", "Removes a key if it has this value, as whoever gives a lock back does.")
+        .doc("9.0.0", "Removes a key only if it has this value. Use it to release a lock.")
         .args(&[KEY, VALUE]),
     data("digest", 2, string::digest, READ.fast())
-        .doc("8.4.0", "Answers the XXH3 digest of a string, which `SET` and `DELEX` can compare.")
+        .doc("8.4.0", "Returns the XXH3 digest of a string, which `SET` and `DELEX` can compare.")
         .complexity("O(N), N = length of the string")
         .args(&[KEY]),
-    data("get", 2, string::get, READ.fast()).doc("1.0.0", "Answers the string at a key.").args(&[KEY]),
+    data("get", 2, string::get, READ.fast()).doc("1.0.0", "Returns the string at a key.").args(&[KEY]),
     data("getdel", 2, string::getdel, MODIFY.fast())
         .keys(&[key(RW_ACCESS_DELETE)])
         .propagate(Propagate::Effects)
-        .doc("6.2.0", "Answers the string at a key and removes the key.")
+        .doc("6.2.0", "Returns the string at a key and removes the key.")
         .args(&[KEY]),
     data("getex", -2, string::getex, MODIFY.fast())
         .keys(&[key(RW_ACCESS_UPDATE).notes("Without options it only reads")])
         .propagate(Propagate::Effects)
-        .doc("6.2.0", "Answers the string at a key and changes when it expires.")
+        .doc("6.2.0", "Returns the string at a key and changes when it expires.")
         .args(&[KEY, EXPIRY_OR_PERSIST]),
     data("getrange", 4, string::getrange, READ)
-        .doc("2.4.0", "Answers a part of a string.")
+        .doc("2.4.0", "Returns a part of a string.")
         .complexity("O(N), N = bytes answered")
         .args(&[KEY, Arg::integer("start"), Arg::integer("end")]),
     data("getset", 3, string::getset, WRITE.fast())
         .propagate(Propagate::Effects)
-        .doc("1.0.0", "Sets a key and answers the string it held.")
+        .doc("1.0.0", "Sets a key, and returns its previous value.")
         .deprecated("6.2.0", "`SET` with `GET`")
         .args(&[KEY, VALUE]),
     data("incr", 2, string::incr, WRITE.fast())
-        .doc("1.0.0", "Adds 1 to the integer at a key, which counts as 0 when missing.")
+        .doc("1.0.0", "Adds 1 to the integer at a key. A missing key counts as 0.")
         .args(&[KEY]),
     data("incrby", 3, string::incrby, WRITE.fast())
-        .doc("1.0.0", "Adds an amount to the integer at a key, which counts as 0 when missing.")
+        .doc("1.0.0", "Adds an amount to the integer at a key. A missing key counts as 0.")
         .args(&[KEY, Arg::integer("increment")]),
     data("incrbyfloat", 3, string::incrbyfloat, WRITE.fast())
         .propagate(Propagate::Effects)
-        .doc("2.6.0", "Adds a floating-point number to the one at a key, which counts as 0 when missing.")
+        .doc("2.6.0", "Adds a floating-point amount to the number at a key. A missing key counts as 0.")
         .args(&[KEY, Arg::double("increment")]),
     data("increx", -2, string::increx, WRITE.fast())
         .propagate(Propagate::Effects)
@@ -115,7 +115,7 @@ pub const STRING: &[CommandSpec] = &[
         ]),
     data("mget", -2, string::mget, READ.fast())
         .keys(&[KeySpec::range(RO_ACCESS, 1, -1, 1)])
-        .doc("1.0.0", "Answers the strings at several keys.")
+        .doc("1.0.0", "Returns the strings at several keys.")
         .complexity("O(N), N = keys")
         .args(&[KEY.multiple()])
         .tips(&["request_policy:multi_shard"]),
@@ -131,7 +131,7 @@ pub const STRING: &[CommandSpec] = &[
             ..KeySpec::keynum(OW_UPDATE, 1)
         }])
         .propagate(Propagate::Effects)
-        .doc("8.4.0", "Sets several keys, perhaps with one expiry for all.")
+        .doc("8.4.0", "Sets several keys, optionally with one expiry for all.")
         .complexity("O(N), N = keys")
         .args(&[
             Arg::integer("numkeys"),
@@ -148,14 +148,14 @@ pub const STRING: &[CommandSpec] = &[
     data("psetex", 4, string::psetex, WRITE)
         .keys(&[key(OW_UPDATE)])
         .propagate(Propagate::Effects)
-        .doc("2.6.0", "Sets a key that lives for so many milliseconds.")
+        .doc("2.6.0", "Sets a key with a time to live in milliseconds.")
         .deprecated("2.6.12", "`SET` with `PX`")
         .args(&[KEY, Arg::integer("milliseconds"), VALUE]),
     data("set", -3, string::set, WRITE)
         .keys(&[key(RW_ACCESS_UPDATE.with(KeyFlags::VARIABLE_FLAGS))
             .notes("Reads and writes the key when GET is given")])
         .propagate(Propagate::Effects)
-        .doc("1.0.0", "Sets a key to a string, whatever it held before.")
+        .doc("1.0.0", "Sets a key to a string, and replaces a value of any type.")
         .history(&[
             ("2.6.12", "options `EX`, `PX`, `NX` and `XX`"),
             ("6.0.0", "option `KEEPTTL`"),
@@ -195,7 +195,7 @@ pub const STRING: &[CommandSpec] = &[
     data("setex", 4, string::setex, WRITE)
         .keys(&[key(OW_UPDATE)])
         .propagate(Propagate::Effects)
-        .doc("2.0.0", "Sets a key that lives for so many seconds.")
+        .doc("2.0.0", "Sets a key with a time to live in seconds.")
         .deprecated("2.6.12", "`SET` with `EX`")
         .args(&[KEY, Arg::integer("seconds"), VALUE]),
     data("setnx", 3, string::setnx, WRITE.fast())
@@ -210,10 +210,10 @@ pub const STRING: &[CommandSpec] = &[
         .args(&[KEY, Arg::integer("offset"), VALUE]),
     data("strlen", 2, string::strlen, READ.fast())
         .keys(&[key(KeyFlags::RO)])
-        .doc("2.2.0", "Answers the length of a string.")
+        .doc("2.2.0", "Returns the length of a string.")
         .args(&[KEY]),
     data("substr", 4, string::substr, READ)
-        .doc("1.0.0", "Answers a part of a string.")
+        .doc("1.0.0", "Returns a part of a string.")
         .complexity("O(N), N = bytes answered")
         .deprecated("2.0.0", "`GETRANGE`")
         .args(&[KEY, Arg::integer("start"), Arg::integer("end")]),

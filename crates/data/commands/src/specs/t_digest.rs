@@ -16,29 +16,29 @@ pub const TDIGEST: &[CommandSpec] = &[
         .complexity("O(N), N = numbers")
         .args(&[KEY, VALUE.multiple()]),
     data("tdigest.byrank", -3, t_digest::byrank, READ.fast())
-        .doc("8.0.0", "Estimates the numbers of these ranks, from the least up.")
+        .doc("8.0.0", "Estimates the values at these ranks, counted from the smallest.")
         .complexity("O(N), N = ranks")
         .args(&[KEY, Arg::integer("rank").multiple()]),
     data("tdigest.byrevrank", -3, t_digest::byrevrank, READ.fast())
-        .doc("8.0.0", "Estimates the numbers of these ranks, from the greatest down.")
+        .doc("8.0.0", "Estimates the values at these ranks, counted from the largest.")
         .complexity("O(N), N = ranks")
         .args(&[KEY, Arg::integer("reverse_rank").multiple()]),
     data("tdigest.cdf", -3, t_digest::cdf, READ.fast())
-        .doc("8.0.0", "Estimates which part of the numbers is less than each value.")
+        .doc("8.0.0", "Estimates the fraction of the numbers that is less than each given value.")
         .complexity("O(N), N = values")
         .args(&[KEY, VALUE.multiple()]),
     data("tdigest.create", -2, t_digest::create, WRITE.fast())
-        .doc("8.0.0", "Makes a t-digest.")
+        .doc("8.0.0", "Creates a t-digest.")
         .args(&[KEY, Arg::integer("compression").token("COMPRESSION").optional()]),
     data("tdigest.info", 2, t_digest::info, READ.fast())
         .doc("8.0.0", "Shows settings, counts and size of a t-digest.")
         .args(&[KEY]),
     data("tdigest.max", 2, t_digest::max, READ.fast())
-        .doc("8.0.0", "Answers the greatest number of a t-digest.")
+        .doc("8.0.0", "Returns the largest number in a t-digest.")
         .args(&[KEY]),
     data("tdigest.merge", -4, t_digest::merge, WRITE.with(Flags::MOVABLEKEYS))
         .keys(&[key(RW_ACCESS_UPDATE), KeySpec::keynum(RO_ACCESS, 2)])
-        .doc("8.0.0", "Adds the numbers of t-digests to another, made if missing.")
+        .doc("8.0.0", "Merges t-digests into another one. Creates it if needed.")
         .complexity("O(N), N = centroids of all")
         .args(&[
             Arg::key("destination", 0),
@@ -48,10 +48,10 @@ pub const TDIGEST: &[CommandSpec] = &[
             Arg::pure_token("override", "OVERRIDE").optional(),
         ]),
     data("tdigest.min", 2, t_digest::min, READ.fast())
-        .doc("8.0.0", "Answers the least number of a t-digest.")
+        .doc("8.0.0", "Returns the smallest number in a t-digest.")
         .args(&[KEY]),
     data("tdigest.quantile", -3, t_digest::quantile, READ.fast())
-        .doc("8.0.0", "Estimates the numbers below which these parts of all numbers are.")
+        .doc("8.0.0", "Estimates the values at these quantiles.")
         .complexity("O(N), N = quantiles")
         .args(&[KEY, Arg::double("quantile").multiple()]),
     data("tdigest.rank", -3, t_digest::rank, READ.fast())

@@ -37,12 +37,12 @@ const BY_BOTH: &str = "O(N+M), N = series that match the rarest filter, M = thei
 pub const TIME_SERIES: &[CommandSpec] = &[
     data("ts._shardread", -5, query::shard_read, QUERY_HERE)
         .with(internal::ONLY_NODES.with(Flags::NOSCRIPT).with(Flags::NO_MULTI))
-        .doc("8.0.0", "Runs the part of one shard in a query by labels.")
+        .doc("8.0.0", "Runs one shard's part of a query by labels. Nodes use it internally.")
         .complexity(BY_BOTH)
         .args(&[Arg::string("slots"), Arg::integer("db"), Arg::string("call").multiple()])
         .system(),
     data("ts.add", -4, add::add, ADD)
-        .doc("8.0.0", "Adds a sample to a time series, which it creates if needed.")
+        .doc("8.0.0", "Adds a sample to a time series. Creates the series if needed.")
         .complexity(BY_CHUNK)
         .args(&[KEY, TIME, VALUE, OPTIONS]),
     data("ts.alter", -2, define::alter, WRITE_ONE)
@@ -55,7 +55,7 @@ pub const TIME_SERIES: &[CommandSpec] = &[
         .args(&[KEY, OPTIONS]),
     data("ts.createrule", -6, define::create_rule, WRITE.fast())
         .keys(BOTH_KEYS)
-        .doc("8.0.0", "Makes a time series write a value for each bucket of time into another.")
+        .doc("8.0.0", "Creates a compaction rule, which aggregates one time series into another.")
         .args(&[
             SOURCE,
             DESTINATION,
@@ -64,7 +64,7 @@ pub const TIME_SERIES: &[CommandSpec] = &[
             Arg::integer("align").optional(),
         ]),
     data("ts.decrby", -3, |ctx, args, reply| add::increment(-1.0, ctx, args, reply), ADD)
-        .doc("8.0.0", "Adds a sample that is less than the newest one by an amount.")
+        .doc("8.0.0", "Adds a sample whose value is the newest value minus an amount.")
         .complexity(BY_CHUNK)
         .args(INCREMENT),
     data("ts.del", 4, add::delete, REMOVE.with(internal::LINKED_KEYS))
@@ -79,7 +79,7 @@ pub const TIME_SERIES: &[CommandSpec] = &[
         .doc("8.0.0", "Returns the newest sample of a time series.")
         .args(&[KEY, Arg::pure_token("latest", "LATEST").optional()]),
     data("ts.incrby", -3, |ctx, args, reply| add::increment(1.0, ctx, args, reply), ADD)
-        .doc("8.0.0", "Adds a sample that is greater than the newest one by an amount.")
+        .doc("8.0.0", "Adds a sample whose value is the newest value plus an amount.")
         .complexity(BY_CHUNK)
         .args(INCREMENT),
     data("ts.info", -2, read::info, READ.fast())

@@ -9,7 +9,7 @@ pub const TRANSACTION: &[CommandSpec] = &[
     engine("discard", 1, EngineOp::Discard)
         .flags(NOSCRIPT_ANY_STATE.with(Flags::FAST).with(Flags::ALLOW_BUSY))
         .categories(Categories::TRANSACTION)
-        .doc("2.0.0", "Forgets the queued commands and ends the transaction.")
+        .doc("2.0.0", "Discards the queued commands and ends the transaction.")
         .complexity("O(N), N = queued commands"),
     engine("exec", 1, EngineOp::Exec)
         .flags(NOSCRIPT_ANY_STATE.with(Flags::SKIP_SLOWLOG))
@@ -23,7 +23,7 @@ pub const TRANSACTION: &[CommandSpec] = &[
     engine("unwatch", 1, EngineOp::Unwatch)
         .flags(NOSCRIPT_ANY_STATE.with(Flags::FAST).with(Flags::ALLOW_BUSY))
         .categories(Categories::TRANSACTION)
-        .doc("2.2.0", "Forgets the watched keys."),
+        .doc("2.2.0", "Stops watching all keys."),
     engine("watch", -2, EngineOp::Watch)
         .flags(NOSCRIPT_ANY_STATE.with(Flags::FAST).with(Flags::ALLOW_BUSY))
         .categories(Categories::TRANSACTION)

@@ -44,7 +44,7 @@ pub const VECTORS: &[CommandSpec] = &[
         .doc("8.0.0", "Counts the elements of a vector set.")
         .args(&[KEY]),
     data("vdim", 2, vectors::dim, READ.fast())
-        .doc("8.0.0", "Tells how many numbers the vectors of a set have.")
+        .doc("8.0.0", "Returns the number of dimensions of the vectors in a vector set.")
         .args(&[KEY]),
     data("vemb", -3, vectors::emb, READ.fast())
         .doc("8.0.0", "Returns the vector of an element.")
@@ -77,10 +77,10 @@ pub const VECTORS: &[CommandSpec] = &[
         .args(&[KEY, ELEMENT]),
     data("vsetattr", 4, vectors::setattr, WRITE)
         .flags(Flags::WRITE.with(Flags::FAST))
-        .doc("8.0.0", "Gives an element attributes; an empty text takes them away.")
+        .doc("8.0.0", "Sets the attributes of an element. An empty string removes them.")
         .args(&[KEY, ELEMENT, Arg::string("json")]),
     data("vsim", -4, vectors::sim, READ.with(internal::SEARCHES))
-        .doc("8.0.0", "Finds the elements whose vectors are most similar to one.")
+        .doc("8.0.0", "Finds the elements that are most similar to a given vector or element.")
         .complexity("O(log(N)), N = elements; O(N) with `TRUTH`")
         .args(&[
             KEY,

@@ -8,20 +8,17 @@ pub(super) const GROUP: Group = Group { title: "Clients and protocol", rows: ROW
 
 const ROWS: &[Setting] = &[
     Setting::new("maxclients", int(1, 4_294_967_295), "10000").about("the most connections at once"),
-    Setting::new("client-query-buffer-limit", memory(1_048_576, I64), "1073741824").about("a client with more unprocessed input is disconnected"),
+    Setting::new("client-query-buffer-limit", memory(1_048_576, I64), "1073741824").about("a client is disconnected when its unprocessed input exceeds this size"),
     Setting::new(
         "client-output-buffer-limit",
         ValueKind::OutputLimits,
         "normal 0 0 0 slave 268435456 67108864 60 pubsub 33554432 8388608 60",
-    ).about("a client is disconnected when its unsent replies exceed the hard limit, or the soft one for \
-         that long; 0: no limit"),
-    Setting::new("proto-max-bulk-len", memory(1_048_576, I64), "536870912").about("the longest word of a request, and the longest string"),
-    Setting::new("maxmemory-clients", ValueKind::MemoryOrPercent, "0").about("the most memory for the buffers of all clients, beyond which the largest are disconnected; 0: \
-         no limit"),
+    ).about("a client is disconnected when its unsent replies exceed the hard limit, or stay above the soft limit for the given seconds; 0: no limit"),
+    Setting::new("proto-max-bulk-len", memory(1_048_576, I64), "536870912").about("the maximum size of one argument of a request, and of a string value"),
+    Setting::new("maxmemory-clients", ValueKind::MemoryOrPercent, "0").about("the memory limit for the buffers of all clients together. Above it, the clients with the largest buffers are disconnected; 0: no limit"),
     Setting::new("tracking-table-max-keys", int(0, i64::MAX), "1000000").about("how many keys client-side caching tracks before it invalidates some; 0: no limit"),
     Setting::new("announce-version", ValueKind::Text, "").verified(version).about(
-        "the version of Redis that INFO and HELLO name, such as 8.8.0, for clients that use newer commands only if it is high \
-         enough; [some replies](clients.md#the-announced-version) follow it; empty: 7.4.2",
+        "the Redis version that INFO and HELLO report. Set it, for example to 8.8.0, if your client uses newer commands only on newer versions. [Some replies](clients.md#the-announced-version) change with it; empty: 7.4.2",
     ),
 ];
 

@@ -5,8 +5,7 @@ use super::*;
 
 pub(super) const GROUP: Group = Group { title: "Cluster", rows: ROWS };
 
-const FAILOVER: &str =
-    "failover is that of ha-enabled: only replicas with every acknowledged write take over";
+const FAILOVER: &str = "a replica takes over only if it has every acknowledged write";
 const LINKS: &str = "nodes do not gossip";
 const NAMES: &str = "nodes are told apart by address and id";
 
@@ -39,23 +38,23 @@ const ROWS: &[Setting] = &[
         .about("makes this server a node of a cluster"),
     Setting::new("cluster-shards", int(1, 1000), "3")
         .at_start()
-        .about("shards that a new cluster begins with"),
-    Setting::new("cluster-replicas-per-shard", int(0, 100), "1").about("replicas that each shard is to have"),
+        .about("the number of shards that a new cluster begins with"),
+    Setting::new("cluster-replicas-per-shard", int(0, 100), "1").about("the number of replicas that each shard should have"),
     Setting::new("cluster-drain", ValueKind::Text, "").verified(node_ids).about(
-        "ids of nodes that are to leave, and give their slots away first: [cluster](cluster.md#fewer-nodes)",
+        "the ids of the nodes that the cluster should [drain](cluster.md#fewer-nodes), so that you can remove them",
     ),
     Setting::new("cluster-auto-rebalance", ValueKind::Choice(&["auto", "yes", "no"]), "auto").about(
-        "whether slots move by themselves until all shards have equally many; auto: if there are `ha-peers`, and the cluster was not made by hand",
+        "whether the cluster moves slots until all shards have equally many. `auto` means yes if the cluster has `ha-peers` and was not made by hand",
     ),
     Setting::new("cluster-moves-may-evict", ValueKind::Text, "no").verified(consent).about(
-        "whether slots may move by themselves to a cache that has to evict keys for them: `yes`, `no`, or the id of a node to allow that only while this node is drained",
+        "whether the cluster may move slots to a shard that must evict keys to make room for them: `yes` or `no`. A node's id means yes, but only while that node is drained",
     ),
     Setting::new("cluster-require-full-coverage", ValueKind::Bool, "yes")
         .about("all nodes refuse commands while some slots have no live copy"),
     Setting::new("cluster-allow-reads-when-down", ValueKind::Bool, "no")
-        .about("reads are answered while the cluster is down for that reason"),
+        .about("nodes still answer reads while the cluster is down because some slots have no live copy"),
     Setting::new("cluster-allow-pubsubshard-when-down", ValueKind::Bool, "yes")
-        .about("sharded channels work while the cluster is down for that reason"),
+        .about("sharded channels still work while the cluster is down because some slots have no live copy"),
     Setting::new(
         "cluster-preferred-endpoint-type",
         ValueKind::Choice(&["ip", "hostname", "unknown-endpoint"]),
@@ -63,8 +62,7 @@ const ROWS: &[Setting] = &[
     )
     .about("how redirections and CLUSTER SLOTS name a node"),
     Setting::new("cluster-node-timeout", int(0, i64::MAX / 1000), "15000").about(
-        "milliseconds of silence of all its nodes after which a shard counts as missing; failover does \
-         not depend on it",
+        "a shard counts as missing when all its nodes have been silent for this many milliseconds. Failover uses `ha-node-timeout` instead",
     ),
     Setting::new("cluster-port", int(0, 65535), "0")
         .at_start()
@@ -72,7 +70,7 @@ const ROWS: &[Setting] = &[
     Setting::new("cluster-announce-ip", ValueKind::Text, "")
         .verified(address)
         .of_node()
-        .about("the address at which others reach this node, if not where it listens"),
+        .about("the address at which others reach this node; empty: the address that it listens on"),
     Setting::new("cluster-announce-port", int(0, 65535), "0")
         .of_node()
         .about("the port at which clients reach this node; 0: the one it listens on"),
@@ -91,9 +89,9 @@ const ROWS: &[Setting] = &[
         .at_start()
         .no_effect("raft.redb has what the nodes agree on"),
     Setting::new("cluster-migration-barrier", int(0, I32), "1")
-        .about("how many replicas a shard keeps when another needs one, in a cluster that was made by hand"),
+        .about("in a cluster that was made by hand, a shard gives a replica to another shard only if it keeps at least this many"),
     Setting::new("cluster-allow-replica-migration", ValueKind::Bool, "yes")
-        .about("spare replicas go to a shard that needs one, or begin another shard"),
+        .about("whether spare replicas may move to a shard that needs one, or form a new shard"),
     Setting::new("cluster-replica-no-failover", ValueKind::Bool, "no")
         .aliases(&["cluster-slave-no-failover"])
         .no_effect("replica-priority 0 keeps a node from taking over"),
@@ -102,7 +100,7 @@ const ROWS: &[Setting] = &[
         .no_effect(FAILOVER),
     Setting::new("cluster-link-sendbuf-limit", memory(0, u64::MAX), "0").no_effect(LINKS),
     Setting::new("cluster-compatibility-sample-ratio", int(0, 100), "0")
-        .no_effect("in a cluster, commands are refused that do not fit"),
+        .no_effect("a cluster refuses the commands that it cannot run"),
     Setting::new("cluster-slot-migration-handoff-max-lag-bytes", memory(0, I64), "1048576")
         .no_effect("slots change their owner when everything has been sent"),
     Setting::new("cluster-slot-migration-write-pause-timeout", int(0, i64::MAX), "10000")

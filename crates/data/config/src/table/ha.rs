@@ -18,14 +18,14 @@ const ROWS: &[Setting] = &[
         .about("the nodes, as `host:port` of their client ports, or one name that resolves to all"),
     Setting::new("ha-bootstrap-expect", int(1, 1000), "3")
         .at_start()
-        .about("nodes that must be running before a deployment begins. A value of 3 or more is raised to a majority of `ha-peers` if it is less than that"),
+        .about("how many nodes must be running before a new deployment forms. If you set 3 or more, at least a majority of `ha-peers` must be running too"),
     Setting::new("ha-joining", ValueKind::Text, "")
         .at_start()
-        .about("nodes of `ha-peers` that never begin a deployment, but join one"),
-    Setting::new("ha-name", ValueKind::Text, "mymaster").at_start().about("the name for Sentinel clients"),
+        .about("those nodes in `ha-peers` that may only join an existing deployment, and never form a new one"),
+    Setting::new("ha-name", ValueKind::Text, "mymaster").at_start().about("the name of the primary that Sentinel clients ask for"),
     Setting::new("ha-port", int(0, 65535), "0")
         .at_start()
-        .about("where nodes talk to each other; 0: the client port + 10000"),
+        .about("the port on which nodes talk to each other; 0: the client port + 10000"),
     Setting::new("ha-service-port", int(0, 65535), "0")
 .at_start()
         .about("a [port](forwarding.md#the-service-port) on which every node presents itself as the primary; 0: none"),
@@ -37,54 +37,54 @@ const ROWS: &[Setting] = &[
     Setting::new("ha-follow", ValueKind::Text, "")
         .secret()
         .verified(source)
-        .about("a server outside of the deployment that it follows: [standby](standby.md), [migration](migration.md#by-hand)"),
+        .about("the address of an outside server that the whole deployment replicates from, as a [standby](standby.md) or in a [migration](migration.md#by-hand)"),
     Setting::new("ha-follow-users", ValueKind::Bool, "yes").about("a standby copies the [users](standby.md#users) of the deployment that it follows"),
-    Setting::new("ha-follow-nodes", ValueKind::Text, "").passing().about("the id and the nodes of the followed deployment; a standby sets it itself"),
-    Setting::new("ha-follow-copied", ValueKind::Text, "").passing().about("the users that a standby has copied; it sets this itself"),
-    Setting::new("ha-last-loss-time", int(0, i64::MAX), "0").passing().about("Unix time at which the deployment [may have lost acknowledged writes](recovery.md#lost-writes); it sets this itself, and 0 ends the warning"),
+    Setting::new("ha-follow-nodes", ValueKind::Text, "").passing().about("the id and the nodes of the deployment that a standby follows. The standby sets this value itself"),
+    Setting::new("ha-follow-copied", ValueKind::Text, "").passing().about("the users that a standby has copied. The standby sets this value itself"),
+    Setting::new("ha-last-loss-time", int(0, i64::MAX), "0").passing().about("the Unix time at which the deployment [may have lost acknowledged writes](recovery.md#lost-writes). The deployment sets this value itself. Set it to 0 to clear the warning"),
     Setting::new("ha-acks", ValueKind::Choice(&["in-sync", "local"]), "in-sync")
-        .about("when a write is acknowledged: when all nodes in sync have it, or at once"),
+        .about("with `in-sync`, a write is acknowledged when all nodes in the in-sync set have it. With `local`, it is acknowledged as soon as the primary has run it"),
     Setting::new("ha-node-timeout", int(100, 600_000), "500")
         .at_start()
         .about("milliseconds of silence after which a node counts as dead"),
     Setting::new("ha-replica-timeout", int(0, 600_000), "0")
         .at_start()
-        .about("milliseconds that writes wait for a replica that lags; 0: twice `ha-node-timeout`, or [less](failures.md#a-slow-replica) if the shard can do without that replica"),
+        .about("how many milliseconds writes wait for a lagging replica. 0 means twice `ha-node-timeout`, and also allows a [much shorter wait](failures.md#a-slow-replica) if the shard can do without that replica"),
     Setting::new("ha-stall-timeout", int(0, 3_600_000), "0")
         .at_start()
-        .about("milliseconds that the threads for clients may hang; 0: 20 times `ha-node-timeout`"),
+        .about("how many milliseconds the threads that serve clients may hang before the node counts as failed; 0: 20 times `ha-node-timeout`"),
     Setting::new("ha-forget-timeout", int(0, i64::MAX), "0")
         .at_start()
-        .about("milliseconds after which a silent node is forgotten, at least twice `ha-node-timeout`; 0: never"),
+        .about("a node that has been silent for this many milliseconds is removed from the deployment; 0: never. The wait is at least twice `ha-node-timeout`"),
     Setting::new("ha-identity", ValueKind::Text, "")
         .at_start()
-        .about("a text that only the nodes of [one deployment](membership.md#which-nodes-belong-together) have"),
+        .about("a text that all nodes of [one deployment](membership.md#which-nodes-belong-together) share, and that keeps the nodes of other deployments out"),
     Setting::new("ha-fork", ValueKind::Text, "")
         .at_start()
-        .about("a new text here turns [copied folders](membership.md#copies-of-a-deployment) into a deployment of their own"),
+        .about("set a new text here to turn [copies of the nodes' folders](membership.md#copies-of-a-deployment) into a separate deployment"),
     Setting::new("ha-backlog-max", ValueKind::Memory { min: 0, max: i64::MAX as _ }, "0")
-        .about("the most writes that are kept for a [member that is away](failures.md#a-node-that-returns); 0: by the data and the free memory"),
+        .about("the most bytes of writes that are kept for a [node that is away](failures.md#a-node-that-returns). With 0, the node derives the limit from the data and the free memory"),
     Setting::new("ha-script-timeout", int(-1, 86_400_000), "-1")
-        .about("milliseconds after which a primary is replaced whose script has written and still runs; -1: 6 times `busy-reply-threshold`, at least 30000; 0: never"),
+        .about("a primary is replaced if a script that has already written is still running after this many milliseconds; 0: never. -1 means 6 times `busy-reply-threshold`, but at least 30000"),
     Setting::new("ha-verify-interval", int(0, 31_536_000), "3600")
         .about("seconds between two [comparisons](repair.md#copies-that-differ) of a shard's copies; 0: only on request"),
     Setting::new("ha-control-format", int(1, 4), "4")
-        .about("the latest format that this node lets its deployment switch to; an earlier one keeps a [rollback](upgrading.md#rolling-back) possible"),
+        .about("the newest control format that the deployment may switch to. Set an earlier one to keep a [rollback](upgrading.md#rolling-back) possible"),
     Setting::new("ha-drain-delay", int(-1, 3_600_000), "-1")
-        .about("milliseconds that a [stopping node](restarts.md#stopping-a-node) serves while unready; -1: 3000 with an `http-port`, else 0"),
-    Setting::new("ha-dns-cache", int(0, 3_600_000), "0").about("milliseconds after the start of a node before a [stopping primary](restarts.md#stopping-a-node) hands over"),
+        .about("how many milliseconds a [stopping node](restarts.md#stopping-a-node) goes on serving after it reports that it is not ready. -1 means 3000 if there is an `http-port`, and 0 otherwise"),
+    Setting::new("ha-dns-cache", int(0, 3_600_000), "0").about("how many milliseconds clients may cache a DNS answer. A [stopping primary](restarts.md#stopping-a-node) does not hand over until this long after another node's start"),
 Setting::new("ha-drain-timeout", int(0, 3_600_000), "3000")
-        .about("milliseconds that a connection which is to close may go on running requests"),
+        .about("when a node wants to close a connection, the connection may go on running requests for this many milliseconds"),
     Setting::new("ha-route", ValueKind::Choice(&["auto", "forward", "redirect", "off"]), "auto")
         .about("what a replica does with commands for the primary: [forwarding](forwarding.md)"),
     Setting::new("ha-one-server", ValueKind::Bool, "no")
         .about("the service port presents the whole deployment as [one standalone server](one-server.md)"),
     Setting::new("ha-announce-clients", ValueKind::Text, "").verified(address)
         .at_start()
-        .about("`host:port` where clients reach this node, if not where it listens"),
+        .about("the `host:port` at which clients reach this node; empty: the address that it listens on"),
     Setting::new("ha-announce-peers", ValueKind::Text, "").verified(address)
         .at_start()
-        .about("`host:port` where nodes reach this node, if not where it listens"),
+        .about("the `host:port` at which other nodes reach this node; empty: the address that it listens on"),
     Setting::new("ha-witness", ValueKind::Bool, "no").at_start().about(
         "makes this node a [witness](failover.md#two-servers-and-a-witness), which votes and holds no data",
     ),

@@ -19,7 +19,7 @@ const ROWS: &[Setting] = &[
         .about("the file of the log; empty: standard output"),
     Setting::new("log-format", ValueKind::Choice(&["text", "json", "legacy", "logfmt"]), "text")
         .at_start()
-        .about("lines for people (`text`, which Valkey calls `legacy`), or for programs"),
+        .about("`text` is for people to read, and `legacy` is Valkey's name for it. `json` and `logfmt` are for programs"),
     Setting::new("syslog-enabled", ValueKind::Bool, "no").at_start().about("the log also goes to syslog"),
     Setting::new("syslog-ident", ValueKind::Text, "redis").at_start().about("the program's name in syslog"),
     Setting::new(
@@ -37,16 +37,16 @@ const ROWS: &[Setting] = &[
         .holds(&["yes"]),
     Setting::new("slowlog-log-slower-than", int(-1, i64::MAX), "10000")
         .aliases(&["commandlog-execution-slower-than"])
-        .about("microseconds from which a call enters the slow log; -1: none does"),
+        .about("a call enters the slow log if it takes at least this many microseconds; -1: never"),
     Setting::new("slowlog-max-len", int(0, i64::MAX), "128")
         .aliases(&["commandlog-slow-execution-max-len"])
         .about("how many entries the slow log keeps"),
     Setting::new("slowlog-entry-max-argc", int(2, I32), "32")
-        .about("how many words of a call the slow log keeps"),
+        .about("how many arguments of a call the slow log keeps"),
     Setting::new("slowlog-entry-max-string-len", int(1, i64::MAX), "128")
-        .about("how many bytes of each word the slow log keeps"),
+        .about("how many bytes of each argument the slow log keeps"),
     Setting::new("latency-monitor-threshold", int(0, i64::MAX), "0")
-        .about("milliseconds from which LATENCY records an event; 0: none"),
+        .about("LATENCY records an event that takes at least this many milliseconds; 0: never"),
     Setting::new("latency-tracking", ValueKind::Bool, "yes")
         .about("each command has a histogram of its times, for LATENCY HISTOGRAM and INFO"),
     Setting::new("latency-tracking-info-percentiles", ValueKind::Percentiles, "50 99 99.9")

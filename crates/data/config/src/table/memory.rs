@@ -27,13 +27,12 @@ const ROWS: &[Setting] = &[
     )
     .about("which keys are evicted at `maxmemory`; the volatile policies take only keys with an expiry"),
     Setting::new("maxmemory-per-call", memory(0, I64), "0").about(
-        "the memory that one call may build, its reply included; 0 follows the data and the free memory: \
-         [limits](limits.md#the-memory-of-a-call)",
+        "the [memory that one call may allocate](limits.md#the-memory-of-a-call), including its reply. With 0, the server derives the limit from the data and the free memory",
     ),
     Setting::new("maxmemory-samples", int(1, I32), "5")
         .about("how many keys eviction samples for each choice"),
     Setting::new("maxmemory-eviction-tenacity", int(0, 100), "10")
-        .no_effect("a command evicts until memory is within its limit, or near it after 1024 keys"),
+        .no_effect("a command evicts keys until memory is within the limit. After 1024 keys it stops once memory is near the limit"),
     Setting::new("lfu-log-factor", int(0, I32), "10")
         .about("a higher value makes the access counter of LFU grow more slowly"),
     Setting::new("lfu-decay-time", int(0, I32), "1")
@@ -51,18 +50,17 @@ const ROWS: &[Setting] = &[
     Setting::new("lazyfree-lazy-user-flush", ValueKind::Bool, "yes")
         .about("FLUSHALL and FLUSHDB without SYNC or ASYNC free in the background"),
     Setting::new("activerehashing", ValueKind::Bool, "yes")
-        .no_effect("writes move the keys of a large table that is resized")
+        .no_effect("a large table is rehashed step by step during writes")
         .holds(&["no"]),
     Setting::new("activedefrag", ValueKind::Bool, WITH_MAXMEMORY)
-        .about("without a value, on while `maxmemory` is set: [memory](sizing.md#a-cache-and-its-memory)"),
+        .about("switches [defragmentation](sizing.md#a-cache-and-its-memory) on. If you do not set it, defragmentation is on whenever `maxmemory` is set"),
     Setting::new("active-defrag-ignore-bytes", memory(1, I64), "104857600").about(
-        "the least waste for which defragmentation begins, unless the waste takes the process beyond \
-         `maxmemory`",
+        "defragmentation begins only when at least this much memory is wasted, or when the waste takes the process beyond `maxmemory`",
     ),
     Setting::new("active-defrag-threshold-lower", int(0, 1000), "10")
-        .about("the least waste for which defragmentation begins, percent"),
+        .about("defragmentation begins only when at least this percentage of memory is wasted"),
     Setting::new("active-defrag-threshold-upper", int(0, 1000), "100")
-        .about("the waste at which defragmentation works hardest, percent"),
+        .about("the percentage of wasted memory at which defragmentation works hardest"),
     Setting::new("active-defrag-cycle-min", int(1, 99), "1")
         .about("the percent of a core that defragmentation takes at the lower threshold"),
     Setting::new("active-defrag-cycle-max", int(1, 99), "25")

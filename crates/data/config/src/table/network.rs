@@ -9,16 +9,16 @@ pub(super) const GROUP: Group = Group { title: "Network", rows: ROWS };
 const ROWS: &[Setting] = &[
     Setting::new("bind", ValueKind::Words, "* -::*")
         .of_node()
-        .about("the addresses to listen on; one that begins with `-` may be missing"),
+        .about("the addresses to listen on. If an address begins with `-`, the server starts even where that address does not exist"),
     Setting::new("port", int(0, 65535), "6379")
         .of_node()
-        .about("the TCP port for clients without TLS; 0: none if there is a `tls-port` or a `unixsocket`, or else a free port, on loopback unless `bind` is set"),
+        .about("the TCP port for clients without TLS. With 0, the server opens no such port if it has a `tls-port` or a `unixsocket`. If it has neither, it picks a free port, and listens only on loopback unless `bind` is set"),
     Setting::new("unixsocket", ValueKind::Text, "")
         .at_start()
         .about("the path of a Unix socket to listen on as well"),
     Setting::new("unixsocketperm", ValueKind::Octal, "0")
         .at_start()
-        .about("the permissions of that socket; 0: by the umask"),
+        .about("the permissions of that socket; with 0, the umask decides"),
     Setting::new("protected-mode", ValueKind::Bool, "yes")
         .of_node()
         .about("while the default user has no password, only clients on this machine are served"),

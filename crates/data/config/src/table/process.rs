@@ -26,22 +26,21 @@ const ROWS: &[Setting] = &[
         .no_effect("every worker reads, executes and writes for its own connections"),
     Setting::new("hz", ValueKind::Hertz, "10")
         .of_node()
-        .about("how often a second background work such as expiry runs"),
+        .about("how many times a second the server runs background work, such as removing expired keys"),
     Setting::new("dynamic-hz", ValueKind::Bool, "yes")
         .no_effect("periodic work runs hz times a second, however many clients there are")
         .holds(&["no"]),
     Setting::new("shutdown-timeout", int(0, I32), "10")
-        .about("the longest wait of a shutdown for replicas and for scripts that have written, seconds"),
+        .about("the most seconds that a shutdown waits for replicas to catch up, and for running scripts that have already written"),
     Setting::new("shutdown-on-sigint", ValueKind::Flags(SHUTDOWN_FLAGS), "default")
         .about("the options of the SHUTDOWN that SIGINT causes"),
     Setting::new("shutdown-on-sigterm", ValueKind::Flags(SHUTDOWN_FLAGS), "default")
-        .about("the options of the SHUTDOWN that SIGTERM causes; the primary of a deployment hands over also without `failover`"),
+        .about("the options of the SHUTDOWN that SIGTERM causes. The primary of a deployment always hands over first, even without the option `failover`"),
     Setting::new("oom-score-adj", ValueKind::Choice(&["no", "yes", "relative", "absolute"]), "no").about(
-        "whether the server sets its score for the kernel's OOM killer, relative to its first score or \
-         absolutely",
+        "whether the server sets its score for the kernel's OOM killer. The score is either relative to the score at the start, or absolute",
     ),
     Setting::new("oom-score-adj-values", ValueKind::OomScores, "0 200 800")
-        .about("those scores for a primary, a replica and a child process; this server forks none"),
+        .about("the OOM scores for a primary, a replica and a child process. The third is unused, because this server does not fork"),
     Setting::new("set-proc-title", ValueKind::Bool, "yes").at_start().no_effect(TITLE).holds(&["no"]),
     Setting::new("proc-title-template", ValueKind::Text, "{title} {listen-addr} {server-mode}")
         .no_effect(TITLE),
@@ -62,7 +61,7 @@ const ROWS: &[Setting] = &[
         .at_start()
         .no_effect(CPU_LISTS),
     Setting::new("crash-log-enabled", ValueKind::Bool, "yes")
-        .no_effect("a panic closes the client it happened for and is always logged"),
+        .no_effect("a panic is always logged, and closes the connection of the client that caused it"),
     Setting::new("crash-memcheck-enabled", ValueKind::Bool, "yes")
         .no_effect("no memory test runs after a crash")
         .holds(&["no"]),

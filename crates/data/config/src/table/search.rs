@@ -18,11 +18,11 @@ const LAYOUT: &str = "indexes have a layout of their own, in memory";
 const MISSING: &str = "the feature that it configures is missing";
 
 const ROWS: &[Setting] = &[
-    Setting::new("search-default-dialect", int(1, 4), "1").about("the `DIALECT` of a query that names none"),
+    Setting::new("search-default-dialect", int(1, 4), "1").about("the default `DIALECT` of a query"),
     Setting::new("search-timeout", int(0, i64::MAX), "0")
-        .about("the `TIMEOUT` of a query that names none, in milliseconds; 0 is no limit"),
+        .about("the default `TIMEOUT` of a query, in milliseconds; 0: no limit"),
     Setting::new("search-default-scorer", ValueKind::Choice(SCORERS), "auto")
-        .about("the `SCORER` of a query that names none; `auto` follows `announce-version`"),
+        .about("the default `SCORER` of a query. With `auto`, it is the default of the Redis version in `announce-version`"),
     number("search-workers", "0", THREADS),
     number("search-threads", "20", THREADS),
     number("search-io-threads", "1", THREADS),

@@ -9,20 +9,20 @@ const SHARDS: &str = "queries follow the topology that the nodes have agreed on"
 
 const ROWS: &[Setting] = &[
     Setting::new("ts-retention-policy", int(0, i64::MAX), "0")
-        .about("the `RETENTION` of a new series that names none, in milliseconds; 0 is for ever"),
+        .about("the default `RETENTION` of a new series, in milliseconds; 0: samples are kept for ever"),
     Setting::new("ts-duplicate-policy", ValueKind::Choice(&DuplicatePolicy::NAMES), "block")
-        .about("the `DUPLICATE_POLICY` of a new series that names none"),
+        .about("the default `DUPLICATE_POLICY` of a new series"),
     Setting::new("ts-chunk-size-bytes", int(48, 1 << 20), "4096")
         .verified(check_chunk_size)
-        .about("the `CHUNK_SIZE` of a new series that names none; a multiple of 8"),
+        .about("the default `CHUNK_SIZE` of a new series; it must be a multiple of 8"),
     Setting::new("ts-ignore-max-time-diff", int(0, i64::MAX), "0")
-        .about("the time of `IGNORE` for a new series that names none, in milliseconds"),
+        .about("the default time difference of `IGNORE` for a new series, in milliseconds"),
     Setting::new("ts-ignore-max-val-diff", ValueKind::Text, "0")
         .verified(check_difference)
-        .about("the difference of `IGNORE` for a new series that names none"),
+        .about("the default value difference of `IGNORE` for a new series"),
     Setting::new("ts-compaction-policy", ValueKind::Text, "")
         .verified(|text| DefaultRule::parse_all(text).map(drop))
-        .about("the [compaction rules](time-series.md#compaction) of each series that a sample creates"),
+        .about("the [compaction rules](time-series.md#compaction) for a series that is created implicitly, by adding a sample"),
     Setting::new("ts-encoding", ValueKind::Choice(&["compressed", "uncompressed"]), "compressed")
         .about("the `ENCODING` of the destinations that `ts-compaction-policy` creates"),
     Setting::new("ts-num-threads", int(1, 16), "3")

@@ -36,7 +36,7 @@ const ROWS: &[Setting] = &[
         .about("the authorities whose certificates are trusted, in PEM"),
     Setting::new("tls-ca-cert-dir", ValueKind::Text, "").of_node().about("a folder with such files"),
     Setting::new("tls-auth-clients", ValueKind::Choice(&["no", "yes", "optional"]), "yes").about(
-        "whether clients must show a certificate; `optional`: only those that are shown must be valid",
+        "whether clients must show a certificate. With `optional` they need not, but a certificate that they do show must be valid",
     ),
     Setting::new("tls-protocols", ValueKind::Text, "")
         .about("the allowed versions, such as `TLSv1.2 TLSv1.3`"),
@@ -48,7 +48,7 @@ const ROWS: &[Setting] = &[
         .about("clients may resume a session without a full handshake"),
     Setting::new("tls-session-cache-size", int(0, I32), "20480").about("how many sessions are kept for that"),
     Setting::new("tls-session-cache-timeout", int(0, I32), "300")
-        .about("how long a session is kept, seconds"),
+        .about("how many seconds a session is kept"),
     Setting::new("tls-replication", ValueKind::Bool, "no")
         .about("a replica connects to its primary with TLS; with failover, all nodes talk with TLS"),
     Setting::new("tls-cluster", ValueKind::Bool, "no").about("all traffic between nodes uses TLS"),

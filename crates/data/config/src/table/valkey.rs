@@ -19,17 +19,17 @@ const ROWS: &[Setting] = &[
     Setting::new("availability-zone", ValueKind::Text, "")
         .hidden()
         .of_node()
-        .about("the zone that HELLO and INFO name, if not `ha-zone`; also the default of that setting"),
+        .about("the zone that HELLO and INFO report. If you set only one of this setting and `ha-zone`, the value holds for both"),
     of_valkey("cluster-announce-client-ipv4", ValueKind::Text, "", ONE_ADDRESS),
     of_valkey("cluster-announce-client-ipv6", ValueKind::Text, "", ONE_ADDRESS),
     of_valkey("cluster-announce-client-port", int(0, 65535), "0", ONE_ADDRESS),
     of_valkey("cluster-announce-client-tls-port", int(0, 65535), "0", TLS),
-    of_valkey("cluster-blacklist-ttl", int(0, i64::MAX), "60", "a node that was forgotten stays so"),
+    of_valkey("cluster-blacklist-ttl", int(0, i64::MAX), "60", "a forgotten node stays forgotten"),
     of_valkey(
         "cluster-config-save-behavior",
         ValueKind::Choice(&["sync", "best-effort"]),
         "sync",
-        "what nodes agree on is on the disk first",
+        "the cluster's configuration is always stored before it takes effect",
     ),
     Setting::new("cluster-databases", int(1, DATABASES), "1")
         .at_start()
@@ -55,13 +55,13 @@ const ROWS: &[Setting] = &[
     ),
     Setting::new("commandlog-request-larger-than", int(-1, i64::MAX), "1048576")
         .hidden()
-        .about("bytes beyond which a request enters COMMANDLOG; -1: none does"),
+        .about("a request of more bytes than this enters COMMANDLOG; -1: never"),
     Setting::new("commandlog-large-request-max-len", int(0, i64::MAX), "128")
         .hidden()
         .about("how many large requests COMMANDLOG keeps"),
     Setting::new("commandlog-reply-larger-than", int(-1, i64::MAX), "1048576")
         .hidden()
-        .about("bytes beyond which a reply enters COMMANDLOG; -1: none does"),
+        .about("a reply of more bytes than this enters COMMANDLOG; -1: never"),
     Setting::new("commandlog-large-reply-max-len", int(0, i64::MAX), "128")
         .hidden()
         .about("how many large replies COMMANDLOG keeps"),
@@ -78,10 +78,10 @@ const ROWS: &[Setting] = &[
         "the server always answers as Redis does",
     )
     .holds(&["yes"]),
-    of_valkey("hash-seed", ValueKind::Text, "", "every start chooses its own"),
+    of_valkey("hash-seed", ValueKind::Text, "", "the server picks a random seed at each start"),
     Setting::new("import-mode", ValueKind::Bool, "no")
         .hidden()
-        .about("keys do not expire, while a tool copies them from another server"),
+        .about("keys do not expire. Switch it on while a tool copies keys from another server"),
     of_valkey(
         "log-timestamp-format",
         ValueKind::Choice(&["legacy", "iso8601", "milliseconds"]),
@@ -109,7 +109,7 @@ const ROWS: &[Setting] = &[
     ),
     Setting::new("tls-auth-clients-user", ValueKind::Choice(&["off", "CN", "URI"]), "off")
         .hidden()
-        .about("the field of a client's certificate that names its user, who then needs no password"),
+        .about("the field of a client's certificate that holds a user name. The client is logged in as that user without a password"),
     of_valkey("tls-auto-reload-interval", int(0, I32), "0", TLS),
     of_valkey("unixsocketgroup", ValueKind::Text, "", "the socket belongs to the group of the process"),
     of_valkey("cluster-message-gossip-perc", int(1, 100), "10", "nodes do not gossip"),
