@@ -32,7 +32,7 @@ const ROWS: &[Setting] = &[
     Setting::new("maxmemory-samples", int(1, I32), "5")
         .about("how many keys eviction samples for each choice"),
     Setting::new("maxmemory-eviction-tenacity", int(0, 100), "10")
-        .no_effect("a command evicts keys until memory is within the limit. After 1024 keys it stops once memory is near the limit"),
+        .no_effect("a command evicts keys until memory is within the limit. If that takes more than 1024 keys, getting near the limit is enough"),
     Setting::new("lfu-log-factor", int(0, I32), "10")
         .about("a higher value makes the access counter of LFU grow more slowly"),
     Setting::new("lfu-decay-time", int(0, I32), "1")
