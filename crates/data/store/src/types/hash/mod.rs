@@ -6,6 +6,7 @@
 //! A field that is due stays until somebody takes it out; reads are told the time and pass it over.
 
 mod cursor;
+mod due_items;
 mod pair;
 mod timed;
 

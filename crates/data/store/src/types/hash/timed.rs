@@ -1,11 +1,11 @@
 //! Hashes whose fields may expire: packed triples while small, a table with an index of expiries beyond.
 
+use super::due_items::{DueItem, DueItems};
 use super::pair::{ExpiryKey, FieldPair};
 use crate::buckets::HASH_BITS;
 use crate::encoding::EncodingLimits;
 use crate::member_table::{Member, MemberTable, member_hash};
 use crate::packed::{ForwardPacked, Packed, PackedValue, Pos};
-use crate::types::run_map::RunMap;
 use redoubt_datatype::mover::Mover;
 
 /// Expiry of a field that has none: later than any.
@@ -209,12 +209,12 @@ pub(super) struct TimedTable {
 /// hash by which the table finds it.
 #[derive(Clone, Debug, Default)]
 struct DueFields {
-    items: RunMap<(i64, u64), ()>,
+    items: DueItems,
     next_number: u32,
 }
 
 impl DueFields {
-    fn item(ticket: ExpiryKey, field: &[u8]) -> (i64, u64) {
+    fn item(ticket: ExpiryKey, field: &[u8]) -> DueItem {
         (ticket.at, u64::from(ticket.number) << HASH_BITS | member_hash(field) & ((1 << HASH_BITS) - 1))
     }
 
@@ -224,7 +224,7 @@ impl DueFields {
             self.next_number = (self.next_number + 1) % (1 << (u64::BITS - HASH_BITS));
             let ticket = ExpiryKey { at, number: self.next_number };
             // The counter may have gone round.
-            if self.items.insert(DueFields::item(ticket, field), ()).is_none() {
+            if self.items.insert(DueFields::item(ticket, field)) {
                 return ticket;
             }
         }
@@ -233,7 +233,8 @@ impl DueFields {
     /// Removes the field of a pair, if that has an expiry.
     fn remove(&mut self, pair: &FieldPair) {
         if let Some(ticket) = pair.ticket() {
-            self.items.remove(DueFields::item(ticket, pair.key())).expect("each ticket has its item");
+            let was_there = self.items.remove(DueFields::item(ticket, pair.key()));
+            assert!(was_there, "each ticket has its item");
         }
     }
 }
@@ -414,9 +415,7 @@ impl TimedHash {
     pub(super) fn due(&self, now_ms: i64) -> usize {
         match &self.fields {
             TimedHashRepr::Packed(triples) => triples.iter().take_while(|(_, _, at)| *at <= now_ms).count(),
-            TimedHashRepr::Table(table) => {
-                table.due.items.iter().take_while(|((at, _), ())| *at <= now_ms).count()
-            }
+            TimedHashRepr::Table(table) => table.due.items.count_due(now_ms),
         }
     }
 
