@@ -7,6 +7,7 @@ use redoubt_tests::replication::{
 use redoubt_tests::wait::{field, number, until};
 use redoubt_tests::{ServerKind, TestClient, TestServer};
 use std::net::TcpStream;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Options under which the reference takes part without waiting for more replicas.
@@ -390,6 +391,39 @@ fn a_transaction_meets_stale_data() {
         client.line("GET k");
         assert_eq!(client.line("EXEC").list()[0].text(), "v");
     }
+}
+
+/// INFO and a link that fails update the same conditions as CONFIG SET, on other threads. They must not undo its change.
+#[test]
+fn a_setting_holds_from_its_reply_whatever_runs_beside_it() {
+    let server = TestServer::ours(&[("io-threads", "3")]);
+    let (mut client, others) = (server.client(), [server.client(), server.client()]);
+    std::thread::scope(|scope| {
+        let changes = scope.spawn(|| {
+            for _ in 0..200 {
+                client.line("CONFIG SET min-replicas-to-write 1");
+                assert!(client.line("SET k v").text().starts_with("NOREPLICAS"));
+                client.line("CONFIG SET min-replicas-to-write 0");
+                assert_eq!(client.line("SET k v").text(), "OK");
+                // Nobody is there.
+                client.line("REPLICAOF 127.0.0.1 1");
+                client.line("CONFIG SET replica-serve-stale-data no");
+                assert!(client.line("GET k").text().starts_with("MASTERDOWN"));
+                client.line("CONFIG SET replica-serve-stale-data yes");
+                assert_eq!(client.line("GET k").text(), "v");
+                client.line("REPLICAOF NO ONE");
+            }
+        });
+        let changes = Arc::new(changes);
+        for mut other in others {
+            let changes = Arc::clone(&changes);
+            scope.spawn(move || {
+                while !changes.is_finished() {
+                    other.line("INFO replication");
+                }
+            });
+        }
+    });
 }
 
 /// Replication traffic is counted, and CONFIG RESETSTAT resets the counts.

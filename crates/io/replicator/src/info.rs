@@ -70,7 +70,7 @@ impl Replication {
         let feeds = self.feeds();
         page.field("connected_slaves", feeds.len());
         if values.replication.min_replicas_to_write != 0 && values.replication.min_replicas_max_lag != 0 {
-            page.field("min_slaves_good_slaves", self.count_replicas(values));
+            page.field("min_slaves_good_slaves", self.count_replicas());
         }
         let now = self.now_ms();
         for (number, feed) in feeds.iter().enumerate() {

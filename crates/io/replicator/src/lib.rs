@@ -11,6 +11,7 @@
 //!   of the command. So a snapshot taken here has a true position, and replicas of this server read the primary's bytes. The writes of a
 //!   writable replica's clients go only to the append-only file (`Consumer::aside`).
 //! - `outside`: a deployment that follows a primary outside of it.
+//! - `conditions`: which calls the role, the links and the settings refuse.
 //! - `copy`: the state of this server's data, their position in files, and the one routine that replaces them.
 //! - `role`: changes of role, by a command or by the control plane of a deployment. They hold `Replication::change`. Whoever stops a link
 //!   takes `PrimaryLinkState::busy`, so nothing of the primary is applied afterwards.
@@ -19,6 +20,7 @@ pub mod apply;
 #[doc(hidden)]
 pub mod compare;
 mod compat;
+mod conditions;
 mod copy;
 pub mod digest;
 mod info;
@@ -123,13 +125,10 @@ impl Replicated {
     }
 }
 
-/// Admission conditions that apply only to replicas.
-const OF_REPLICAS: Situation =
-    Situation::READ_ONLY.union(Situation::OWN_WRITES).union(Situation::STALE).union(Situation::LOADING);
-
 /// The state of replication: the stream, and the parts that the modules of this crate own.
 pub struct Replication {
     situation: Arc<SharedSituation>,
+    conditions: conditions::Conditions,
     history: Mutex<ReplIdHistory>,
     backlog: Arc<Backlog>,
     primary: primary::PrimarySide,
@@ -156,6 +155,7 @@ impl Replication {
     pub fn new(core: &Arc<Core>) -> Replication {
         Replication {
             situation: Arc::clone(&core.situation),
+            conditions: conditions::Conditions::new(Arc::clone(&core.situation), &core.values()),
             history: Mutex::new(ReplIdHistory::new(new_id())),
             backlog: Arc::new(Backlog::new(core)),
             primary: Default::default(),
@@ -190,13 +190,6 @@ impl Replication {
         self.situation.any(Situation::FOLLOWS)
     }
 
-    /// Updates the conditions `READ_ONLY` and `OWN_WRITES` from the role and the settings.
-    fn set_replica_gates(&self, values: &Values) {
-        let (follows, read_only) = (self.follows(), self.is_read_only(values));
-        self.situation.set(Situation::READ_ONLY, follows && read_only);
-        self.situation.set(Situation::OWN_WRITES, follows && !read_only);
-    }
-
     /// Time since the start.
     #[inline]
     pub fn now(&self) -> Duration {
@@ -212,9 +205,8 @@ impl Replication {
     /// Applies changed settings: the size of the backlog, and the conditions that depend on replication.
     pub(crate) fn configure(&self, values: &Values) {
         self.backlog.configure(values);
-        self.set_replica_gates(values);
-        self.count_replicas(values);
-        self.refresh_stale(values);
+        self.count_replicas();
+        self.conditions.configure(values);
     }
 }
 

@@ -267,10 +267,11 @@ impl Core {
     /// Publishes the settings after the configuration changed.
     pub fn publish(&self, config: &Config) {
         *self.further_values.write() = Arc::new(config.further_values());
-        let values = config.values();
+        let values = Arc::new(config.values());
         self.configure(&values);
+        // Before the followers are told: a part that begins too late for them finds the new settings by itself.
+        *self.values.write() = Arc::clone(&values);
         self.followers.read().iter().for_each(|follower| follower(&values));
-        *self.values.write() = Arc::new(values);
         self.renew();
     }
 

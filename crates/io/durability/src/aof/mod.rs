@@ -82,6 +82,14 @@ struct Appender {
 }
 
 impl Appender {
+    /// Applies the settings. `Aof::running` must be locked, so that older settings cannot come last.
+    fn configure(&self, shared: &Storage, values: &Values, awaits_base: bool) {
+        self.queue.timestamps.store(values.aof_timestamp_enabled, Relaxed);
+        // Without a base file nothing is safe that is synced.
+        shared.log.switch(&self.hold, Policy::of(values).holds(shared) && !awaits_base);
+        self.queue.nudge();
+    }
+
     /// Stops the appender after writing and syncing its queue. If the disk fails, the affected writes are never
     /// acknowledged.
     fn end(self, shared: &Storage) {
@@ -339,14 +347,10 @@ impl Aof {
 
     /// Takes over changed settings.
     pub(crate) fn configure(&self, shared: &Storage, values: &Values) {
-        let policy = Policy::of(values);
-        self.policy.store(policy as u8, Relaxed);
+        self.policy.store(Policy::of(values) as u8, Relaxed);
         self.spare_sync_on_rewrite.store(values.no_appendfsync_on_rewrite, Relaxed);
         if let Some(ActiveAof { appender: Some(appender), awaits_base, .. }) = &*self.running.lock() {
-            appender.queue.timestamps.store(values.aof_timestamp_enabled, Relaxed);
-            // Without a base file nothing is safe that is synced.
-            shared.log.switch(&appender.hold, policy.holds(shared) && !awaits_base);
-            appender.queue.nudge();
+            appender.configure(shared, values, *awaits_base);
         }
     }
 

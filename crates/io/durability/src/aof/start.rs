@@ -69,9 +69,13 @@ fn append_to(shared: &Arc<Storage>, mut directory: Directory, keeps_history: boo
     figures.rewritten();
     let consumer: Arc<dyn Consumer> = Arc::clone(&queue) as _;
     shared.log.attach(Arc::clone(&consumer), Policy::of(&values).holds(shared).then_some(&*hold));
-    let appender = Some(Appender { queue, consumer, hold, writer, thread });
+    let appender = Appender { queue, consumer, hold, writer, thread };
     let is_too_new = has_newer_base(&directory.lock(), values.snapshot.options().version);
-    *shared.aof.running.lock() = Some(ActiveAof { directory, appender, awaits_base: false });
+    let mut running = shared.aof.running.lock();
+    // A CONFIG SET that came while the files were opened has not found this appender.
+    appender.configure(shared, &shared.values(), false);
+    *running = Some(ActiveAof { directory, appender: Some(appender), awaits_base: false });
+    drop(running);
     // Only the versions from 12 on can hold expiries of fields.
     if is_too_new
         && (values.snapshot.options().version >= rdb::VERSION_MAX

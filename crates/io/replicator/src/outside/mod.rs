@@ -11,7 +11,7 @@ pub(crate) mod silence;
 
 use crate::link::PrimaryAddress;
 use crate::link::wire::SessionError;
-use crate::{OF_REPLICAS, Replicated, Replication};
+use crate::{Replicated, Replication};
 use redoubt_client::remote::{Remote, fields};
 use redoubt_config::Source;
 use redoubt_engine::admission::situation::Situation;
@@ -111,7 +111,7 @@ impl Replication {
                         || self.follow_stopped().is_some(),
                     Relaxed,
                 );
-                self.begin_to_follow(&shared.values());
+                self.become_replica();
                 shared.quiesce_blocking();
                 let _change = self.change.lock();
                 self.link_outside(shared, source);
@@ -164,9 +164,8 @@ impl Replication {
 
     /// Clears the replica conditions, so that clients may write again, and resumes the append-only file.
     pub(crate) fn take_writes(&self, shared: &Arc<Replicated>) {
-        // At once: whoever sees that this server follows nobody may write.
-        self.situation.set(Situation::FOLLOWS | OF_REPLICAS, false);
-        self.count_replicas(&shared.values());
+        self.count_replicas();
+        self.conditions.lead();
         redoubt_durability::aof::rewrite::resume(shared);
     }
 

@@ -39,7 +39,7 @@ impl ReplicaState {
     /// The connection ends: nobody is fed on it any more.
     pub fn leave(&mut self, shared: &Replicated) {
         if let Some(feed) = self.feed.take() {
-            shared.replication.leave(shared, &feed);
+            shared.replication.leave(&feed);
         }
     }
 }

@@ -98,7 +98,7 @@ impl ReplicationTimers {
         if self.second.elapsed() >= SECOND {
             self.second = Instant::now();
             replication.feeds().iter().for_each(|feed| feed.keep_alive());
-            replication.count_replicas(&values);
+            replication.count_replicas();
             replication.backlog.trim();
             replication.drop_unwanted_backlog(shared, &values);
         }

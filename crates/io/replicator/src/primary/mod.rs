@@ -15,15 +15,12 @@ use crate::role::{StreamRole, process};
 use crate::stream::stale_keys::StaleKeys;
 use crate::{Feed, Replicated, Replication};
 use redoubt_commands::CommandError;
-use redoubt_config::Values;
-use redoubt_engine::admission::situation::Situation;
 use redoubt_engine::client::{Client, flag, wakeups};
 use redoubt_engine::log::Reader;
 use redoubt_ha::{Epoch, NodeId, Process};
 use redoubt_locks::{Mutex, RwLock};
 use redoubt_replication::{
-    MemberIdentity, MemberMismatch, OutsideStream, PsyncDecision, ReplconfState, ReplicaAck, ResyncRemedy,
-    good_replicas,
+    MemberIdentity, MemberMismatch, OutsideStream, PsyncDecision, ReplconfState, ResyncRemedy,
 };
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -177,7 +174,7 @@ impl Replication {
         drop(role);
         client.set(flag::REPLICA, true);
         *self.primary.no_replica_since.lock() = None;
-        self.count_replicas(&shared.values());
+        self.count_replicas();
         Ok(feed)
     }
 
@@ -246,7 +243,7 @@ impl Replication {
     }
 
     /// Removes a replica whose connection has ended.
-    pub(crate) fn leave(&self, shared: &Replicated, feed: &Arc<Feed>) {
+    pub(crate) fn leave(&self, feed: &Arc<Feed>) {
         let name = feed.name();
         tracing::info!("Connection with replica {name} lost.");
         // A member reads every format, so it has given a snapshot up for another reason.
@@ -271,7 +268,7 @@ impl Replication {
         if let Some((watcher, member)) = self.deployment.watcher().zip(gone) {
             watcher.disconnected(process(&member));
         }
-        self.count_replicas(&shared.values());
+        self.count_replicas();
     }
 
     /// Closes the connections of all replicas: their data is not ours any more.
@@ -400,19 +397,10 @@ impl Replication {
     }
 
     /// Returns the number of good replicas (`min_slaves_good_slaves`), and updates the condition `FEW_REPLICAS` from it.
-    pub(crate) fn count_replicas(&self, values: &Values) -> usize {
-        let now = self.now_ms();
+    pub(crate) fn count_replicas(&self) -> usize {
         let feeds = self.primary.feeds.read();
-        let standings: Vec<ReplicaAck> =
-            feeds.iter().filter(|feed| feed.is_online()).map(|feed| feed.standing()).collect();
-        let good = good_replicas(standings, values.replication.min_replicas_max_lag, now);
-        let limited =
-            values.replication.min_replicas_to_write != 0 && values.replication.min_replicas_max_lag != 0;
-        self.situation.set(
-            Situation::FEW_REPLICAS,
-            limited && !self.follows() && good < values.replication.min_replicas_to_write,
-        );
-        good
+        let standings = feeds.iter().filter(|feed| feed.is_online()).map(|feed| feed.standing());
+        self.conditions.count_replicas(standings.collect(), self.now_ms())
     }
 }
 

@@ -11,8 +11,6 @@ use crate::compare::ExpectedSample;
 use crate::link::catch_up::CatchUpMeter;
 use crate::link::{PrimaryAddress, PrimaryLink, PrimaryLinkState};
 use crate::{Replicated, Replication};
-use redoubt_config::Values;
-use redoubt_engine::admission::situation::Situation;
 use redoubt_engine::client::{Mail, flag};
 use redoubt_ha::contact::Severed;
 use redoubt_ha::{Time, TimeSpan};
@@ -55,7 +53,7 @@ impl Replication {
         address: PrimaryAddress,
     ) -> std::io::Result<()> {
         *self.replica.link.lock() = Some(PrimaryLink::start(shared, address)?);
-        self.refresh_stale(&shared.values());
+        self.refresh_stale();
         // Calls that wait for replicas cannot be answered by a replica.
         self.wake_waiting();
         Ok(())
@@ -112,18 +110,19 @@ impl Replication {
     }
 
     /// Updates the condition `STALE` and clears the receiving state after a session with the primary has ended.
-    fn link_lost(&self, shared: &Replicated, state: &PrimaryLinkState) {
+    fn link_lost(&self, state: &PrimaryLinkState) {
         self.note_receiving(false);
         self.replica.catch_up.end();
         if !state.is_stopped() {
-            self.refresh_stale(&shared.values());
+            self.refresh_stale();
         }
     }
 
     /// Updates the condition `STALE`, under which a replica with a broken link does not answer.
-    pub(crate) fn refresh_stale(&self, values: &Values) {
-        let linked = self.replica.link.lock().as_ref().is_none_or(PrimaryLink::is_up);
-        self.situation.set(Situation::STALE, !linked && !values.replication.replica_serve_stale_data);
+    pub(crate) fn refresh_stale(&self) {
+        // The link stays locked, so that what was read of a former link cannot come last.
+        let link = self.replica.link.lock();
+        self.conditions.set_cut_off(link.as_ref().is_some_and(|link| !link.is_up()));
     }
 
     /// Has a member's link follow the verdict on its primary: it ends without contact, and dials as soon as that returns.

@@ -48,7 +48,7 @@ impl PrimaryLink {
                     retry = RETRY_FIRST;
                 }
                 own.set_phase(PrimaryLinkPhase::Connect);
-                shared.replication.link_lost(&shared, &own);
+                shared.replication.link_lost(&own);
                 if let Err(error) = outcome
                     && !own.is_over()
                 {

@@ -182,7 +182,7 @@ fn run_once(shared: &Arc<Replicated>, state: &Arc<PrimaryLinkState>) -> Result<(
         return Ok(());
     }
     state.set_phase(PrimaryLinkPhase::Connected);
-    replication.refresh_stale(&shared.values());
+    replication.refresh_stale();
     replication.replica.catch_up.begin(CatchUpPhase::Streaming, shared.log.end()..0);
     replication.moved();
     wire.follow(shared, state, member.is_some()).map_err(|error| match error {

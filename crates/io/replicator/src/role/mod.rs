@@ -11,7 +11,6 @@ use crate::link::{PrimaryAddress, SCRIPT_GRACE};
 use crate::stream::history_tag::HistoryTag;
 use crate::{Replicated, Replication};
 use redoubt_durability::ReplicationMetadata;
-use redoubt_engine::admission::situation::Situation;
 use redoubt_ha::{Epoch, Incarnation, NodeId, Process, ShardId, ShardPosition};
 use redoubt_locks::{Mutex, MutexGuard};
 use redoubt_replication::{MemberIdentity, MemberMismatch, OutsideStream, epoch_record, said_epoch};
@@ -192,8 +191,7 @@ impl Replication {
     /// Leaves the role to the control plane. To be called once, before the data are loaded.
     pub fn watch(&self, watcher: Arc<dyn Watcher>) {
         assert!(self.deployment.watcher.set(watcher).is_ok(), "there is one watcher");
-        self.situation.set(Situation::FOLLOWS, true);
-        self.situation.set(Situation::READ_ONLY, true);
+        self.conditions.become_member();
     }
 
     /// Sets the members of the shard's in-sync set.
@@ -309,7 +307,7 @@ impl Replication {
         host: &str,
         port: u16,
     ) -> io::Result<()> {
-        self.begin_to_follow(&shared.values());
+        self.become_replica();
         shared.hurry_scripts(SCRIPT_GRACE);
         shared.quiesce_blocking();
         let _change = self.change.lock();
@@ -331,7 +329,7 @@ impl Replication {
 
     /// Stops leading and following.
     pub fn rest(&self, shared: &Arc<Replicated>) {
-        self.begin_to_follow(&shared.values());
+        self.become_replica();
         let _change = self.change.lock();
         self.end_link();
         *self.deployment.role.lock() = StreamRole::Rests;

@@ -1,9 +1,8 @@
 //! The role of a server outside of a deployment, which REPLICAOF and FAILOVER change.
 
 use crate::link::PrimaryAddress;
-use crate::{OF_REPLICAS, Replicated, Replication, new_id};
+use crate::{Replicated, Replication, new_id};
 use redoubt_config::Values;
-use redoubt_engine::admission::situation::Situation;
 use redoubt_replication::OutsideStream;
 use std::sync::Arc;
 
@@ -28,16 +27,18 @@ impl Replication {
         if self.is_linked_to(host, port) {
             return Ok(ReplicaofOutcome::Same);
         }
-        self.begin_to_follow(&shared.values());
+        self.become_replica();
         self.follow_settled(shared, host, port)
     }
 
     /// Refuses new writes as a replica does, before there is a link.
     #[doc(hidden)]
-    pub fn begin_to_follow(&self, values: &Values) {
-        self.situation.set(Situation::FOLLOWS, true);
-        self.set_replica_gates(values);
-        self.situation.set(Situation::FEW_REPLICAS, false);
+    pub fn begin_to_follow(&self, _values: &Values) {
+        self.become_replica();
+    }
+
+    pub(crate) fn become_replica(&self) {
+        self.conditions.follow();
         self.changes.send_replace(());
     }
 
@@ -49,8 +50,7 @@ impl Replication {
         port: u16,
     ) -> std::io::Result<ReplicaofOutcome> {
         let _change = self.change.lock();
-        let values = shared.values();
-        self.begin_to_follow(&values);
+        self.become_replica();
         // A call of an embedding program's term that still waits must not run in the next term.
         let bound = shared.clients.iter().filter(|client| client.is_bound_to_term());
         Vec::from_iter(bound.map(|client| Arc::clone(&client))).iter().for_each(|client| shared.kill(client));
@@ -71,19 +71,14 @@ impl Replication {
             self.history.lock().branch(new_id(), shared.log.end());
             shared.log.set_foreign(false);
         });
-        self.situation.set(Situation::FOLLOWS | OF_REPLICAS, false);
+        self.conditions.lead();
         self.note_outside(OutsideStream::None);
         self.changes.send_replace(());
         // Replicas learn the new replication id when they reconnect.
         self.drop_feeds(shared);
         *self.primary.no_replica_since.lock() = Some(std::time::Instant::now());
-        self.count_replicas(&shared.values());
+        self.count_replicas();
         redoubt_durability::aof::rewrite::resume(shared);
         true
-    }
-
-    /// True if clients may not write while this server is a replica. Always true in a deployment.
-    pub(crate) fn is_read_only(&self, values: &Values) -> bool {
-        values.replication.replica_read_only || self.is_watched()
     }
 }
