@@ -18,11 +18,11 @@ use super::turn::give_way;
 use super::worker_state::WorkerState;
 use crate::host::ClientState;
 use crate::state::Shared;
-use reading::{READ_BYTES, RequestBuffer};
+use reading::{READ_BYTES, RequestBuffer, WORDS_KEPT};
 use redoubt_clock::steady_ms;
 use redoubt_commands::table::Audience;
 use redoubt_engine::admission::errors::TOO_MANY;
-use redoubt_engine::client::output::{self, FLUSH_BYTES};
+use redoubt_engine::client::output::FLUSH_BYTES;
 use redoubt_engine::client::{Client, DrainLimits, flag};
 use redoubt_engine::session::local::{BATCH, recycled};
 use redoubt_engine::session::{Flow, Rights, Session, SessionStart};
@@ -559,7 +559,8 @@ impl ClientConnection {
         let end = self.replies.output.end();
         let (ran, flow) =
             self.session.run(&mut local, &words, &ranges, &mut self.replies.output, &mut self.state);
-        output::empty(&mut words);
+        words.clear();
+        words.shrink_to(WORDS_KEPT);
         local.words = recycled(words);
         drop(local);
         if let Some(lent) = lent {

@@ -24,6 +24,9 @@ const LONG_REQUEST_BYTES: usize = 1 << 20;
 /// Largest buffer that is left to others, bytes: a connection whose reads are longer goes on with its own.
 const LENT_BYTES_MAX: usize = 64 * 1024;
 
+/// Words for which there stays room between two batches. Allocating for more costs little beside running them.
+pub(super) const WORDS_KEPT: usize = 1024;
+
 /// Input buffer and parser for a client's requests that have not run yet.
 pub(super) struct RequestBuffer {
     pub(super) input: Vec<u8>,
@@ -148,7 +151,8 @@ impl RequestBuffer {
 
     /// Frees the memory used for the words of an unusually long request, and moves an empty read buffer to `spare`.
     pub(super) fn give_back(&mut self, spare: &Cell<SpareInput>) {
-        output::empty(&mut self.spans);
+        self.spans.clear();
+        self.spans.shrink_to(WORDS_KEPT);
         self.lend_empty(spare);
     }
 
