@@ -69,6 +69,10 @@ pub fn signal(pid: u32, name: &str) {
 
 /// True if no thread of the process runs, waits for a processor or waits for a disk.
 pub(crate) fn is_idle(pid: u32) -> bool {
+    assert!(
+        fs::exists(format!("/proc/{pid}/task")).is_ok_and(|exists| exists),
+        "process {pid} has no threads"
+    );
     !has_thread_in_state(pid, ['R', 'D'])
 }
 
