@@ -25,7 +25,7 @@ struct Inputs {
     is_member: bool,
     /// There is a link to a primary, and it is down.
     is_cut_off: bool,
-    /// What the online replicas had acknowledged at `counted_at_ms`.
+    /// The acknowledgements of the online replicas at `counted_at_ms`.
     replicas: Vec<ReplicaAck>,
     counted_at_ms: u64,
     replica_read_only: bool,
