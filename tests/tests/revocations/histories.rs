@@ -339,6 +339,10 @@ fn a_password_that_a_command_gives_back_during_its_grace_has_no_grace_any_more()
         world.wait_ready();
         world.change_password();
         let node = &world.all.nodes[0];
+        // A node takes the new password for its user before it changes `requirepass`, whose value a save always keeps.
+        until("the node has the new requirepass", || {
+            run(node, "CONFIG GET requirepass").contains(&world.password)
+        });
         // A save leaves out a password whose grace runs.
         let is_saved = || {
             world.save(node);
