@@ -5,6 +5,7 @@ use crate::client::encode_lines;
 use crate::process::is_idle;
 use crate::wait::{info_field, until};
 use std::fmt;
+use std::time::{Duration, Instant};
 
 /// The settings with which a server can be measured.
 pub const SETTINGS: [(&str, &str); 4] = [
@@ -17,6 +18,14 @@ pub const SETTINGS: [(&str, &str); 4] = [
 pub const NOISE: i64 = 64 * 1024;
 /// The states of the data that [`ValueShape::measure`] returns the memory of.
 pub const STATES: [&str; 3] = ["written", "loaded", "a tenth left"];
+/// The time that a server gets to free what it has needed only for a load.
+const FREED_WITHIN: Duration = Duration::from_secs(10);
+
+/// Returns the bytes that data may take after loading, if they took `written` bytes before.
+#[must_use]
+pub fn most_after_loading(written: i64) -> i64 {
+    written + written / 50 + NOISE
+}
 
 /// A type of collection. In its calls, `KEY` stands for the key, `TEXT` for an element and `#` for the element's number.
 #[derive(Clone, Copy)]
@@ -105,7 +114,11 @@ impl ValueShape {
         };
         let written = fill(client);
         client.run("DEBUG RELOAD");
-        let loaded = used_memory(client) - empty;
+        // The tables of the keys grow during a load, and the server's next round of periodic work frees their former arrays.
+        let (mut loaded, deadline) = (i64::MAX, Instant::now() + FREED_WITHIN);
+        while loaded > most_after_loading(written) && Instant::now() < deadline {
+            loaded = used_memory(client) - empty;
+        }
         client.run("FLUSHALL SYNC");
         fill(client);
         let most = Vec::from_iter(all.iter().copied().filter(|number| number % 10 != 1));

@@ -2,7 +2,7 @@
 
 use redoubt_tests::client::encode_lines;
 use redoubt_tests::deployment::TestDeployment;
-use redoubt_tests::shapes::{NOISE, SETTINGS, STATES, ValueShape};
+use redoubt_tests::shapes::{NOISE, SETTINGS, STATES, ValueShape, most_after_loading};
 use redoubt_tests::wait::{number, until};
 use redoubt_tests::{ServerKind, TestServer};
 
@@ -19,7 +19,7 @@ fn no_collection_takes_half_as_much_again_as_in_valkey() {
             );
         }
         let [written, loaded, _] = ours;
-        assert!(loaded <= written + written / 50 + NOISE, "{shape}: {written} written, {loaded} loaded");
+        assert!(loaded <= most_after_loading(written), "{shape}: {written} written, {loaded} loaded");
     }
 }
 
