@@ -239,6 +239,8 @@ fn a_save_on_a_node_whose_password_file_is_late_keeps_no_former_password() {
     replace_file(&nodes[0], "password", "second");
     expect_logins(nodes, &["second"], &[]);
     nodes.iter().for_each(|node| drop(run(node, "ACL SAVE")));
+    // This saves the former password as `requirepass`, in a line that is later than all others.
+    run(&nodes[2], "CONFIG REWRITE");
     replace_file(&nodes[1], "password", "second");
     expect_logins(nodes, &["second"], &["first"]);
     // The file of the last node is still late.

@@ -28,14 +28,14 @@ impl<'s> Reconciler<'s> {
         for GivenValue { source, item, value, .. } in given {
             let former = digest(&values.insert(item.clone(), value.into()).unwrap_or_default());
             if item.is_default_user() {
-                default = self.with_latest_password(value).unwrap_or_else(|| value.into());
+                default = value.into();
             } else if item.is_setting(REQUIREPASS)
                 && (source == LineSource::PasswordFile || self.follows_requirepass(&default, &[former]))
             {
                 default = passwords::replaced(&default, &[digest(value)]);
             }
         }
-        values.insert(AgreedItem::default_user(), default);
+        values.insert(AgreedItem::default_user(), self.with_latest_password(&default).unwrap_or(default));
         values
     }
 
@@ -91,25 +91,30 @@ impl<'s> Reconciler<'s> {
         all
     }
 
-    /// Returns the rules of a saved default user with the password file's latest password in place of the replaced ones, or `None` for
-    /// other rules. A node saves a replaced password while its own file still has that.
+    /// Returns the rules of the default user with the password file's latest password in place of the replaced ones, or `None` if
+    /// they have none of those.
+    ///
+    /// For example, the password changes from `a` to `b`, and this node's file is late. That file still has `a`, and so do the lines
+    /// that the node saves meanwhile. None of them may bring `a` back.
     fn with_latest_password(&self, rules: &str) -> Option<String> {
         let (user, setting) = (AgreedItem::default_user(), AgreedItem::requirepass());
-        let line = self.at.files.configuration.lines.get(&user).filter(|line| line.value == rules)?;
-        let is_saved = self.next.history(&user).saved().version_of(Some(line)) > LineVersion::Unknown;
-        self.followed_password(&setting).filter(|_| is_saved)?;
-        let latest = self.last_edited_password(&setting)?;
-        // A command may have given a former password back.
+        let latest = self.followed_password(&setting).and(self.last_edited_password(&setting))?;
+        // The operator may have given a former password back, with a command or with a line that is later than the last edit.
         let valid = passwords::of(self.next.values.get(&user)?);
+        let edited = self.next.history(&setting).written_in(LineSource::PasswordFile).version(|_| true);
+        let line = self.at.files.line_of(&user);
+        let later = line.filter(|_| self.next.history(&user).unsaved().version_of(line) > edited);
+        let written = later.map(|line| passwords::of(&line.value)).unwrap_or_default();
         let is_replaced = |password: &String| {
             ![&*latest, passwords::NONE].contains(&&**password)
                 && !self.is_other_password(LineId::Digest(password))
+                && !written.contains(password)
                 && (!valid.contains(password) || self.next.has_grace(password))
         };
         let (replaced, mut kept): (Vec<_>, Vec<_>) = passwords::of(rules).into_iter().partition(is_replaced);
-        if !replaced.is_empty() && !kept.contains(&latest) {
+        if !kept.contains(&latest) {
             kept.push(latest);
         }
-        Some(passwords::replaced(rules, &kept))
+        (!replaced.is_empty()).then(|| passwords::replaced(rules, &kept))
     }
 }

@@ -7,7 +7,7 @@ use redoubt_agreement::{
     AgreedItem, Agreement, AgreementRule, FileLine, FileLines, NodeArrival, NodeLines, NodeSituation,
     Reconciliation, reconcile,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The password of the default user and of `app` at the beginning.
 const FIRST: &str = "p0";
@@ -127,6 +127,8 @@ pub(crate) struct ModelNode {
     pub(crate) disk: ModelDisk,
     lines: NodeLines,
     holds: BTreeMap<AgreedItem, String>,
+    /// The rules that ACL LOAD would give to the default user, if the `aclfile` has a line for it.
+    default_of_load: Option<String>,
 }
 
 /// A deployment, and what its operator expects of it.
@@ -144,6 +146,8 @@ pub(crate) struct ModelWorld {
     /// The last edits on any node, and the lines that those have replaced.
     latest: WrittenLogins,
     former: WrittenLogins,
+    /// The passwords that the clients' password files have had before the latest.
+    replaced_passwords: BTreeSet<String>,
     pub(crate) expected: Expectations,
     has_saved: bool,
     has_saved_without_app: bool,
@@ -220,6 +224,7 @@ impl ModelWorld {
             disk: ModelDisk::new(setup, &latest),
             lines: NodeLines::default(),
             holds: BTreeMap::new(),
+            default_of_load: None,
         };
         let has_node_password = setup.has_password_line() || setup == FileSetup::Chart;
         let mut world = ModelWorld {
@@ -233,6 +238,7 @@ impl ModelWorld {
             steps: 0,
             former: latest.clone(),
             latest,
+            replaced_passwords: BTreeSet::new(),
             expected: Expectations::new(FIRST, has_node_password.then(|| OF_NODES.into())),
             has_saved: false,
             has_saved_without_app: false,
@@ -255,8 +261,12 @@ impl ModelWorld {
             .collect()
     }
 
+    /// True if no other login works, and no ACL LOAD would bring back a password that a password file has replaced.
     pub(crate) fn is_closed(&self) -> bool {
+        let mut loaded = self.nodes.iter().filter_map(|node| node.default_of_load.as_ref());
         self.refused_logins().iter().all(|login| self.nodes.iter().all(|node| !node.admits(login)))
+            && !loaded
+                .any(|rules| self.replaced_passwords.iter().any(|old| passwords::admit(rules, &digest(old))))
     }
 
     /// True if the last command or edit holds on all nodes, and so does a grace.
@@ -457,6 +467,9 @@ impl ModelWorld {
         self.expected.change_password(&password, self.setup.follows_files());
         self.nodes.iter_mut().filter_map(|node| node.disk.dropped.as_mut()).for_each(|works| *works = false);
         self.former.password = std::mem::replace(&mut self.latest.password, password.clone());
+        self.replaced_passwords
+            .extend((!self.setup.has_password_line()).then(|| self.former.password.clone()));
+        self.replaced_passwords.remove(&password);
         self.write(at, WrittenLogins { password, ..self.nodes[at].disk.written.clone() }, step);
     }
 
@@ -536,10 +549,11 @@ impl ModelWorld {
         node.disk.settings = settings.into_iter().filter(is_written).collect();
         node.disk.acl_file = node.holds.clone();
         node.disk.acl_file.retain(|item, rules| item.is_user() && !rules.is_empty());
+        // A node whose password file is late saves its own `requirepass`, although that is in its grace.
+        let own = digest(node.setting(&AgreedItem::requirepass()));
         let default = node.disk.acl_file.get_mut(&AgreedItem::default_user()).expect("it is always there");
-        let lasting = Vec::from_iter(
-            passwords::of(default).into_iter().filter(|password| !self.agreed.has_grace(password)),
-        );
+        let mut lasting = passwords::of(default);
+        lasting.retain(|password| !self.agreed.has_grace(password) || *password == own);
         *default = passwords::replaced(default, &lasting);
         let is_filled = node.is_released && !self.setup.has_password_line();
         node.lines.note_saved(
@@ -619,6 +633,9 @@ impl ModelWorld {
             if node.membership == NodeArrival::Founder {
                 node.membership = NodeArrival::Member;
             }
+            let default = AgreedItem::default_user();
+            node.default_of_load =
+                node.disk.acl_file.contains_key(&default).then(|| decided.by_files[&default].clone());
             (self.agreed, node.holds) = (as_stored(decided.next), decided.holds);
             if quiet == 3 {
                 return;
