@@ -85,9 +85,11 @@ fn users_and_a_grace_outlast_an_upgrade_its_rollback_and_the_switch() {
         std::fs::write(node.dir.join("edited"), "second").unwrap();
         std::fs::rename(node.dir.join("edited"), node.dir.join("password")).unwrap();
     }
+    // Each node of df047ffd has a grace of its own, which ends with its upgrade (docs/upgrading.md).
+    let valid = &["first", "second", "app secret"][usize::from(released.is_up_to("df047ffd"))..];
     let check = |all: &TestDeployment| {
         wait_ready(all);
-        expect_logins(&all.nodes, &["first", "second", "app secret"], &["gone secret"]);
+        expect_logins(&all.nodes, valid, &["gone secret"]);
     };
     check(&all);
     let (addresses, is_over) =
