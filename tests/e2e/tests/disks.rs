@@ -106,6 +106,35 @@ fn a_replica_with_a_full_disk_answers_ping_on_its_service_port() {
     });
 }
 
+/// The script keeps a rewrite from finishing, while another client's writes make the file grow.
+#[test]
+fn an_endless_script_is_abandoned_before_the_disk_fills() {
+    let options = appends("everysec")
+        .with_disks_of(64)
+        .with("ha-script-timeout", "600000")
+        .with("busy-reply-threshold", "100")
+        .with("rdbcompression", "no");
+    let Some(mut deployment) = E2eDeployment::start(&options).expect("a deployment starts") else { return };
+    deployment.wait_ready().expect("all are ready");
+    let primary = deployment.primary().expect("a primary");
+    let (node, page) = (&deployment.nodes[primary], "x".repeat(50_000));
+    let (mut looping, mut writer) = (node.client(), node.client());
+    let mut keys = (0..200).cycle().map(|number| format!("{{pages}}{number}"));
+    let mut write = || writer.try_call(&["SET", &keys.next().expect("they never end"), &page]);
+    (0..400).for_each(|_| assert_eq!(write().expect("it is answered").text(), "OK"));
+    looping
+        .send(&["EVAL", "redis.call('SET', KEYS[1], 1) while true do end", "1", "endless"])
+        .expect("it is sent");
+    until("the primary gives the script up", || {
+        drop(write());
+        node.log().contains("A script does not end")
+    });
+    until("the node is a replica in the in-sync set", || {
+        node.field("ha", "ha_role") == "replica" && node.field("ha", "ha_in_sync") == "3"
+    });
+    assert!(!node.log().contains("No space left"), "{}", node.log());
+}
+
 /// The replica with the full disk is ahead, so it leads. It feeds the other although it refuses PING, and hands over.
 #[test]
 fn a_replica_with_a_full_disk_has_the_most_data() {

@@ -10,11 +10,13 @@ impl HaDriver {
         let (server, view) = (&self.context.server, self.context.ha.view());
         let is_overdue = match self.node.is_forced(now) {
             true => server.scripts.longest_run(false) > self.timing.handover.part(1, 2).into(),
-            false => server
-                .values()
-                .ha
-                .script_timeout
-                .is_some_and(|limit| server.scripts.longest_run(true) > limit),
+            false => server.values().ha.script_timeout.is_some_and(|limit| {
+                let run = server.scripts.longest_run(true);
+                // A rewrite waits for the script while other clients go on writing. Once no new base file fits, the disk stays full.
+                // The estimate of that wavers, so the first alarm holds until the script ends.
+                let is_long = run > server.further_values().busy_reply_threshold;
+                run > limit || (is_long && (self.has_overdue_script || server.is_rewrite_urgent()))
+            }),
         };
         let is_new = !std::mem::replace(&mut self.has_overdue_script, is_overdue);
         let Some(shard) = view.shard().filter(|_| is_overdue) else { return TimeSpan(0) };

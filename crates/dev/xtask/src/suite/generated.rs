@@ -134,6 +134,7 @@ const SOAK_ONLY: &[&str] = &[
     "e2e/deployments disks::a_node_whose_disk_hangs",
     "e2e/deployments disks::a_replicas_disk_is_full_everysec",
     "e2e/deployments disks::a_replicas_disk_is_full_for_long",
+    "e2e/deployments disks::an_endless_script_is_abandoned",
     "e2e/deployments disks::disks_hang_everysec",
     "e2e/deployments disks::the_primarys_disk_is_full_everysec",
     // The workers of `sessions::generated::` stay blocked through handovers too.

@@ -161,8 +161,7 @@ pub fn look(shared: &Arc<Storage>) {
         return;
     }
     if shared.snapshots.running().is_some() {
-        let is_automatic = shared.values().auto_aof_rewrite_percentage != 0;
-        if aof.is_on() && (aof.awaits_base() || (is_automatic && disk.is_some_and(|disk| disk.is_tight()))) {
+        if aof.is_on() && (aof.awaits_base() || shared.is_rewrite_urgent()) {
             shared.snapshots.want_turn();
         }
         return;
@@ -198,6 +197,14 @@ pub fn look(shared: &Arc<Storage>) {
     {
         tracing::info!("Starting automatic rewriting of AOF on {growth}% growth");
         let _ = begin(shared);
+    }
+}
+
+impl Storage {
+    /// True if the disk is so full that an automatic rewrite cannot wait. It never blocks on the disk.
+    #[doc(hidden)]
+    pub fn is_rewrite_urgent(&self) -> bool {
+        self.values().auto_aof_rewrite_percentage != 0 && disk_use(self).is_some_and(|disk| disk.is_tight())
     }
 }
 
