@@ -4,7 +4,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use redoubt_server::raft::codec::{self, HEADER, RecordKind};
+use redoubt_consensus::codec::{self, HEADER, RecordKind};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 

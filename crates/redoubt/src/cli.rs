@@ -2,7 +2,7 @@
 //!
 //! Rules: <https://redis.io/docs/latest/operate/oss_and_stack/management/config/#passing-arguments-using-the-command-line>
 
-use redoubt_server::config::{Config, FileError, LoadError, split_words};
+use redoubt_config::{Config, FileError, LoadError, split_words};
 use std::path::PathBuf;
 
 /// The action that the command line asks for.
@@ -135,7 +135,7 @@ pub(crate) fn load(
 fn fatal(error: &FileError) -> String {
     format!(
         "\n*** FATAL CONFIG FILE ERROR (Redoubt {}) ***\n{error}",
-        redoubt_server::version::REDOUBT_VERSION
+        redoubt_engine::version::REDOUBT_VERSION
     )
 }
 

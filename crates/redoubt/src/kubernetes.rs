@@ -1,7 +1,7 @@
 //! The StatefulSet that runs this node, as the API of Kubernetes describes it (decision 0033).
 
-use redoubt_server::config::join_host_port;
-use redoubt_server::ha::{NodeWorkload, Orchestrator};
+use redoubt_config::join_host_port;
+use redoubt_failover::{NodeWorkload, Orchestrator};
 use redoubt_tools::https;
 use serde_json::{Value, json};
 use std::path::PathBuf;
@@ -141,8 +141,7 @@ impl Orchestrator for StatefulSet {
         let refusal = format!("the API of Kubernetes answers {status} for the StatefulSet {}", self.name);
         // The kubelet renews no token of a terminating pod, and the denial of an expired one says nothing.
         let is_denied = status == StatusCode::UNAUTHORIZED
-            && expiry(&self.read("token")?)
-                .is_some_and(|end| end > redoubt_server::shared::unix_ms() / 1000 + 60);
+            && expiry(&self.read("token")?).is_some_and(|end| end > redoubt_clock::unix_ms() / 1000 + 60);
         self.denied_since = is_denied.then(|| denied_since.unwrap_or_else(Instant::now));
         // A proxy may answer 404 too.
         if status == StatusCode::NOT_FOUND && set["reason"] == "NotFound" && !self.last.is_null() {

@@ -8,8 +8,8 @@ mod run;
 mod stopping;
 
 use cli::{CliCommand, ConfigSources};
-use redoubt_server::config::{Config, decode_text};
-use redoubt_server::{check_certificates, version};
+use redoubt_config::{Config, decode_text};
+use redoubt_engine::version;
 use redoubt_tools::{check, password};
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::io::Read;
@@ -76,13 +76,13 @@ fn main() -> ExitCode {
             ExitCode::SUCCESS
         }
         Ok(CliCommand::CheckConfig(sources)) => {
-            let checked = load(&sources).and_then(|config| check_certificates(&config.values()));
+            let checked = load(&sources).and_then(|config| redoubt_os::tls::check(&config.values()));
             end(checked.map(|()| println!("Configuration OK")))
         }
         Ok(CliCommand::Tool) => redoubt_tools::run(&args).unwrap_or_else(|error| end(Err(error.to_string()))),
         Ok(CliCommand::Run(sources)) => {
             let outcome = load(&sources).and_then(run::run);
-            match redoubt_server::logging::flush() {
+            match redoubt_os::logging::flush() {
                 // Standard error may be the same full pipe as the log.
                 false if outcome.is_err() => ExitCode::FAILURE,
                 _ => end(outcome),

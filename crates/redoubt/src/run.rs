@@ -1,12 +1,14 @@
 //! From a configuration to a process that serves until it is told to end.
 
 use crate::kubernetes::StatefulSet;
-use redoubt_server::config::{Config, Values};
-use redoubt_server::ha::{Founders, WorkloadFollower};
-use redoubt_server::load::LoadError;
-use redoubt_server::shared::Shared;
-use redoubt_server::snapshot::{Shutdown, release_clients};
-use redoubt_server::{Handle, Server, StartError, logging, process, supervisor};
+use redoubt_config::{Config, Values};
+use redoubt_failover::WorkloadFollower;
+use redoubt_node::Founders;
+use redoubt_os::{logging, process, supervisor};
+use redoubt_server::internal::LoadError;
+use redoubt_server::internal::Shared;
+use redoubt_server::internal::{Shutdown, release_clients};
+use redoubt_server::{Handle, SecretFiles, Server, StartError};
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
@@ -94,7 +96,7 @@ fn open(config: &Config, founders: Founders, signals: &process::Signals) -> Resu
             node_password("REDOUBT_NODE_PASSWORD"),
             node_password("REDOUBT_NODE_PASSWORD_FILE").map(Into::into),
         );
-        let error = match builder.secret_files(redoubt_tools::password::files()).open() {
+        let error = match builder.secret_files(secret_files()).open() {
             Err(StartError::Listen(error))
                 if values.ha.enabled && error.kind() == ErrorKind::AddrNotAvailable =>
             {
@@ -115,6 +117,12 @@ fn open(config: &Config, founders: Founders, signals: &process::Signals) -> Resu
             return Ok(None);
         }
     }
+}
+
+/// Returns the files that the environment names. The server follows their changes.
+fn secret_files() -> SecretFiles {
+    let path = |name: &str| std::env::var_os(name).filter(|path| !path.is_empty()).map(Into::into);
+    SecretFiles { password: path("REDOUBT_PASSWORD_FILE"), users: path("REDOUBT_USERS_FILE") }
 }
 
 fn serve(config: Config, values: &Values, signals: process::Signals) -> Result<(), String> {
@@ -231,7 +239,7 @@ fn fit_open_files(mut config: Config, clients: u64) -> Result<Config, String> {
     let is_node = config.values().ha.enabled;
     let reserved = process::files_reserved(is_node);
     let wanted = clients + reserved;
-    // Links between nodes grow with workers and members, and nodes of bfea3006 open a connection for each blocked client.
+    // Links between nodes grow with workers and members.
     let open = process::raise_open_files(if is_node { wanted + 4 * clients } else { wanted });
     if open >= wanted {
         return Ok(config);

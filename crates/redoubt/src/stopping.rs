@@ -1,9 +1,9 @@
 //! A stop that a signal has asked for. Nobody sends the signal again, so a node whose data are safe elsewhere ends even if its disk
 //! is full or hangs. Any other server stays for as long as it is allowed to.
 
-use redoubt_server::shared::Shared;
-use redoubt_server::snapshot::{Shutdown, shut_down};
-use redoubt_server::supervisor;
+use redoubt_os::supervisor;
+use redoubt_server::internal::Shared;
+use redoubt_server::internal::{Shutdown, shut_down};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -64,7 +64,7 @@ pub(crate) fn watch(shared: &Arc<Shared>, asked: &OnceLock<Shutdown>) {
                 "The stop has made no progress for {:.0?}. This node exits, because its primary has all data",
                 moved.elapsed()
             );
-            redoubt_server::logging::flush();
+            redoubt_os::logging::flush();
             std::process::exit(1);
         }
         std::thread::sleep(Duration::from_secs(1));

@@ -29,7 +29,7 @@ pub(crate) fn await_balancers(shared: &Shared, is_hurried: impl Fn() -> bool) {
     // In a quick rolling restart the Raft leader has just stopped. Clients with short timeouts would repeat the held writes.
     serve_for(ha.handover_wait());
     let (mut delay, dns_cache) = (shared.values().ha.drain_delay, shared.values().ha.dns_cache);
-    let has_successor = || ha.gate.leads() && ha.may_fail_over(&ha.view(), None).is_ok();
+    let has_successor = || ha.gate.leads() && ha.view().may_fail_over(None).is_ok();
     if !dns_cache.is_zero() && has_successor() {
         let left = dns_cache.saturating_sub(ha.last_arrival.lock().elapsed());
         tracing::info!(

@@ -288,23 +288,19 @@ impl Handle {
     /// # Errors
     /// See [`CloseError`].
     pub fn close(&self) -> Result<(), CloseError> {
-        self.end_by(|shared| {
-            shutdown::await_base(shared);
-            shutdown::shut_down(shared, Shutdown::default())
-        })
+        if let Some(shared) = self.server.shared() {
+            let end = || {
+                shutdown::await_base(&shared);
+                shutdown::shut_down(&shared, Shutdown::default())
+            };
+            shared.run_inside(end).map_err(|()| CloseError::NotSaved)?;
+        }
+        self.join()
     }
 
     /// Blocks until a client has ended the server by SHUTDOWN, or it has failed.
     pub fn wait(self) {
         let _ = self.join();
-    }
-
-    /// Ends the server by a step that fails if the data are not safe.
-    pub(crate) fn end_by(&self, step: impl FnOnce(&Arc<Shared>) -> Result<(), ()>) -> Result<(), CloseError> {
-        if let Some(shared) = self.server.shared() {
-            shared.run_inside(|| step(&shared)).map_err(|()| CloseError::NotSaved)?;
-        }
-        self.join()
     }
 
     pub(crate) fn stop_at_once(&self) {

@@ -61,17 +61,14 @@
 //! Settings are those of `redis.conf`, and [`Config::from_file`] reads such files.
 
 mod arenas;
-mod compat;
 mod cron;
 mod drain;
 mod embed;
 mod handle;
 mod host;
 mod http;
-#[doc(hidden)]
-pub mod info;
-#[doc(hidden)]
-pub mod load;
+mod info;
+mod load;
 mod net;
 mod ops;
 mod role;
@@ -85,78 +82,16 @@ pub use embed::{
     Subscription, SubscriptionEvent, ToWords, Value,
 };
 pub use handle::{CloseError, Handle, StartError};
-#[doc(hidden)]
-pub use redoubt_client::remote;
-#[doc(hidden)]
-pub use redoubt_commands as commands;
-#[doc(hidden)]
-pub use redoubt_config as config;
 #[doc(inline)]
 pub use redoubt_config::{Config, ConfigError};
-#[doc(hidden)]
-pub use redoubt_consensus as raft;
-#[doc(hidden)]
-pub use redoubt_durability::{aof, disk};
-#[doc(hidden)]
-pub use redoubt_engine::monitoring::{histogram, latency, slowlog, stats};
-#[doc(hidden)]
-pub use redoubt_engine::{
-    admission::refusal, client, data::memory, log, pubsub, scripting::scripts, version,
-};
-#[doc(hidden)]
-pub use redoubt_os::logging;
-#[doc(hidden)]
-pub use redoubt_os::tls::check as check_certificates;
-#[doc(hidden)]
-pub use redoubt_os::{process, supervisor};
-#[doc(hidden)]
-pub use redoubt_persistence as persistence;
-#[doc(hidden)]
-pub use redoubt_replicator::{self as replication, apply, digest};
-#[doc(hidden)]
-pub use redoubt_sentinel as sentinel;
-#[doc(hidden)]
-pub use redoubt_store as store;
 pub use secrets::SecretFiles;
 pub use server::{Builder, Server};
 
-/// Built-in failover: this node's view of its deployment, and requests to it.
+/// The parts that only Redoubt's own executable and tests use. They change with any version.
 #[doc(hidden)]
-pub mod ha {
-    pub use redoubt_engine::admission::gate::{Gate, Tenure};
-    #[doc(hidden)]
-    pub use redoubt_failover::{
-        FOLLOW, PORT_QUESTION, ReadyNode, choose_persistence, know_oneself, new_name, start,
-    };
-    pub use redoubt_failover::{NodeWorkload, Orchestrator, WorkloadFollower};
-    pub use redoubt_node::{
-        Done, Endpoint, Failover, Founders, Ha, Heard, Invitation, Request, Role, Route, View,
-    };
-}
-
-/// Forwarding of calls to the primary.
-#[doc(hidden)]
-pub mod forward {
-    #[allow(deprecated)]
-    pub use redoubt_forwarding::{
-        ClientSide, Figures, Forwarder, ForwardingState, Steering, UpstreamEvent, WorkerLinks, linger,
-        may_split, serve_channels, traits_of, unblock_request, watch,
-    };
-}
-
-/// State shared by all threads of a server.
-#[doc(hidden)]
-pub mod shared {
-    pub use crate::state::Shared;
-    pub use redoubt_clock::{steady_ms, unix_ms};
-    pub use redoubt_engine::admission::pause::Pause;
-    pub use redoubt_engine::data::garbage::LazyFreed;
-}
-
-/// Snapshots of the data, and the end of the server.
-#[doc(hidden)]
-pub mod snapshot {
+pub mod internal {
     pub use crate::drain::release_clients;
+    pub use crate::load::LoadError;
     pub use crate::shutdown::{Shutdown, shut_down};
-    pub use redoubt_durability::snapshot::*;
+    pub use crate::state::Shared;
 }

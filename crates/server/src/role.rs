@@ -54,8 +54,8 @@ fn in_deployment(view: &View, is_live: bool, linked: bool) -> ReportedRole {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sentinel::sample;
     use redoubt_ha::Epoch;
+    use redoubt_sentinel::sample;
 
     #[test]
     fn only_who_serves_calls_itself_primary() {

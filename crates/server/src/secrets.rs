@@ -99,7 +99,7 @@ impl SecretsWatcher {
         });
         let grace_until_ms = watcher.passwords[0].file.as_ref().map(|_| unix_ms() + grace_ms());
         let mut contents =
-            FileContents::read_all(config, passwords, grace_until_ms, watcher.users_file.is_some())?;
+            FileContents::read(config, passwords, grace_until_ms, watcher.users_file.is_some())?;
         match watcher.read_users(config) {
             Err(why) if values.ha.enabled && files::has_read_users_file(&values.dir) => {
                 tracing::warn!("{why}. The users are unchanged");

@@ -2,7 +2,6 @@
 
 use crate::arenas::ServerArenas;
 use crate::cron;
-use crate::ha;
 use crate::handle::{Handle, StartError};
 use crate::http;
 use crate::net::workers::Workers;
@@ -32,7 +31,7 @@ pub struct Builder {
     secrets: SecretFiles,
     external_password: Option<String>,
     node_password: PasswordSource,
-    founders: ha::Founders,
+    founders: redoubt_node::Founders,
     is_whole_process: bool,
 }
 
@@ -77,9 +76,9 @@ impl Builder {
         self
     }
 
-    /// Sets where the number of nodes that begin the deployment comes from, for a node with a [`ha::WorkloadFollower`].
+    /// Sets where the number of nodes that begin the deployment comes from, for a node with a `WorkloadFollower`.
     #[doc(hidden)]
-    pub fn founders(mut self, founders: ha::Founders) -> Builder {
+    pub fn founders(mut self, founders: redoubt_node::Founders) -> Builder {
         self.founders = founders;
         self
     }
@@ -117,7 +116,7 @@ impl Builder {
             [PasswordSource::new(self.external_password, self.secrets.password), self.node_password];
         let (secrets, contents) =
             SecretsWatcher::read(passwords, self.secrets.users, &self.config).map_err(refused)?;
-        ha::choose_persistence(&mut self.config).map_err(StartError::Ha)?;
+        redoubt_failover::choose_persistence(&mut self.config).map_err(StartError::Ha)?;
         settings::restore_tls(&mut self.config).map_err(StartError::Ha)?;
         let values = self.config.values();
         let http = std::mem::take(&mut listeners.http);
@@ -246,9 +245,9 @@ fn start_control(
     thread.map_err(StartError::Thread)
 }
 
-async fn start_node(shared: &Shared) -> Result<Option<ha::ReadyNode>, String> {
+async fn start_node(shared: &Shared) -> Result<Option<redoubt_failover::ReadyNode>, String> {
     match &shared.node {
-        Some(node) => ha::start(&node.failover).await.map(Some),
+        Some(node) => redoubt_failover::start(&node.failover).await.map(Some),
         None if shared.values().ha.is_witness => Err("ha-witness needs 'ha-enabled yes'".into()),
         None => Ok(None),
     }
@@ -264,7 +263,7 @@ async fn control(
     workers: Workers,
     listeners: Listeners,
     mut reopen: UnboundedReceiver<RebindRequest>,
-    ha: Option<ha::ReadyNode>,
+    ha: Option<redoubt_failover::ReadyNode>,
 ) {
     let shared = Arc::clone(workers.shared());
     let mut tasks = JoinSet::new();
@@ -277,7 +276,7 @@ async fn control(
         tasks.spawn(bind_watch::follow_bind(Arc::clone(&shared), listening.subscribe()));
         tasks.spawn(redoubt_forwarding::watch(Arc::clone(&node.forwarding)));
         tasks.spawn(publish_sentinel_events(Arc::clone(&shared)));
-        ha::know_oneself(&node.failover).await;
+        redoubt_failover::know_oneself(&node.failover).await;
     }
     accept_on(&mut tcp, listeners.clients, &workers);
     if let Some(socket) = listeners.unix {

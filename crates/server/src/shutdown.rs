@@ -3,13 +3,13 @@
 //! <https://redis.io/docs/latest/commands/shutdown/>
 
 use crate::drain::{await_balancers, close_connections, is_application};
-use crate::ha::Ha;
 use crate::state::Shared;
 use redoubt_clock::steady_ms;
 use redoubt_durability::snapshot;
 use redoubt_engine::client::{Client, flag};
 use redoubt_engine::commit::drain::WriteHold;
 use redoubt_forwarding::linger;
+use redoubt_node::Ha;
 use redoubt_os::listen::stop_listening;
 use redoubt_os::supervisor;
 use std::sync::Arc;
@@ -52,16 +52,6 @@ impl Shutdown {
 /// When it goes on, because saving failed or somebody took the end back.
 #[allow(clippy::result_unit_err, reason = "the reason is in the log, as Redis's answer says")]
 pub fn shut_down(shared: &Arc<Shared>, how: Shutdown) -> Result<(), ()> {
-    end(shared, how, || true)
-}
-
-/// As `shut_down`, but saves no snapshot if the last one has all changes.
-pub(crate) fn shut_down_if_changed(shared: &Arc<Shared>, how: Shutdown) -> Result<(), ()> {
-    end(shared, how, || shared.snapshots.saves.changes(shared) > 0)
-}
-
-/// Carries out a shutdown. `needs_snapshot` is asked once writes have stopped.
-fn end(shared: &Arc<Shared>, how: Shutdown, needs_snapshot: impl Fn() -> bool) -> Result<(), ()> {
     let state = &shared.snapshots.ending;
     if how.now && state.running.load(Relaxed) {
         shared.snapshots.hurry_shutdown();
@@ -95,8 +85,7 @@ fn end(shared: &Arc<Shared>, how: Shutdown, needs_snapshot: impl Fn() -> bool) -
         shared.node.iter().for_each(|node| linger(&node.forwarding));
     }
     let _hold = WriteHold::new(shared);
-    let outcome = prepare(shared, how, needs_snapshot)
-        .map(|have_calls_ended| close_clients(shared, how, have_calls_ended));
+    let outcome = prepare(shared, how).map(|have_calls_ended| close_clients(shared, how, have_calls_ended));
     state.running.store(false, Relaxed);
     state.hurried.store(false, Relaxed);
     if outcome.is_ok() {
@@ -246,7 +235,7 @@ pub(crate) fn await_base(shared: &Shared) {
 }
 
 /// Makes the data safe. Returns true if all calls that ran here have ended.
-fn prepare(shared: &Arc<Shared>, how: Shutdown, needs_snapshot: impl Fn() -> bool) -> Result<bool, ()> {
+fn prepare(shared: &Arc<Shared>, how: Shutdown) -> Result<bool, ()> {
     let state = &shared.snapshots.ending;
     let aborted = || state.is_aborted();
     state.save_failed.store(false, Relaxed);
@@ -281,7 +270,7 @@ fn prepare(shared: &Arc<Shared>, how: Shutdown, needs_snapshot: impl Fn() -> boo
         cancel_running(shared);
     }
     // What is half loaded must not take the place of the file it comes from.
-    if saves && needs_snapshot() && shared.lineage.is_whole(shared) && !aborted() {
+    if saves && shared.lineage.is_whole(shared) && !aborted() {
         tracing::info!("Saving the final RDB snapshot before exiting.");
         let is_saved = is_drained && save(shared);
         if !is_saved && !aborted() {

@@ -1,10 +1,10 @@
 //! Streams whole and in pieces, what they leave in the data, and what is told of them.
 
 use proptest::prelude::*;
+use redoubt_config::Config;
 use redoubt_locks::Mutex;
-use redoubt_server::apply::{Applier, ApplyError, ApplyErrorKind, Origin, Relay};
-use redoubt_server::config::Config;
-use redoubt_server::shared::Shared;
+use redoubt_replicator::apply::{Applier, ApplyError, ApplyErrorKind, Origin, Relay};
+use redoubt_server::internal::Shared;
 use redoubt_store::{Txn, ValueRef};
 use redoubt_tests::client::encode_lines;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! Helpers of the tests that run a server inside their own process.
 
+use redoubt_config::Config;
 use redoubt_server::Handle;
-use redoubt_server::config::Config;
 use redoubt_tests::TestClient;
 use std::time::{Duration, Instant};
 

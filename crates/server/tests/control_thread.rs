@@ -2,7 +2,7 @@
 
 use crate::common::{LOCAL, config_of};
 use redoubt_engine::log::Consumer;
-use redoubt_server::ha::Role;
+use redoubt_node::Role;
 use redoubt_server::{Handle, Server};
 use redoubt_tests::data::TestDir;
 use redoubt_tests::ports::free_port;

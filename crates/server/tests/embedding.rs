@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 use crate::common::{LOCAL, config_of, connect};
-use redoubt_server::config::Config;
+use redoubt_config::Config;
 use redoubt_server::{CallError, Handle, Message, NodeRole, Server, Value};
 use redoubt_tests::ports::free_port;
 use std::io::Write;

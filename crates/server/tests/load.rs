@@ -3,9 +3,9 @@
 
 use super::alone::alone;
 use crate::common::{LOCAL, config_of};
+use redoubt_config::Config;
 use redoubt_persistence::rdb::{KeyInfo, Options, Writer};
-use redoubt_server::apply::{Applier, Origin};
-use redoubt_server::config::Config;
+use redoubt_replicator::apply::{Applier, Origin};
 use redoubt_server::{Handle, Server, StartError};
 use redoubt_store::Txn;
 use redoubt_tests::client::encode_lines;

@@ -1,8 +1,8 @@
 //! The replication log seen through a consumer: order, content, and replies held until it lets them go.
 
+use redoubt_config::Config;
+use redoubt_engine::log::{Consumer, ReleaseGate};
 use redoubt_locks::Mutex;
-use redoubt_server::config::Config;
-use redoubt_server::log::{Consumer, ReleaseGate};
 use redoubt_server::{Handle, Server};
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;

@@ -6,6 +6,7 @@ mod apply_streams;
 mod clock;
 mod common;
 mod control_thread;
+mod documented;
 mod embedded_calls;
 mod embedding;
 mod features;

@@ -2,9 +2,9 @@
 //! whole; and the new one once SAVE was answered.
 
 use crate::common::{LOCAL, config_of, connect};
+use redoubt_config::Config;
 use redoubt_persistence::disk::faults::{Disk, Operation};
 use redoubt_persistence::rdb::{Reader, Record};
-use redoubt_server::config::Config;
 use redoubt_server::{Handle, Server};
 use redoubt_store::{EncodingLimits, ValueRef};
 use redoubt_tests::{TestClient, TestReply};
@@ -137,9 +137,8 @@ fn a_save_that_fails_leaves_the_old_file_alone() {
     }
 }
 
-/// A program that embeds a server ends it by `shutdown`, and finds its data again.
+/// A program that embeds a server ends it by `close`, and finds its data again.
 #[test]
-#[allow(deprecated, reason = "released programs end their servers so")]
 fn an_embedded_server_saves_when_it_is_shut_down() {
     let disk = Disk::new(5);
     let start = |save: &str| {
@@ -150,11 +149,11 @@ fn an_embedded_server_saves_when_it_is_shut_down() {
     };
     let server = start("3600 1");
     connect(&server).call(&["SET", "version", "1"]);
-    server.shutdown();
+    server.close().expect("a disk with room");
     let server = start("");
     let mut client = connect(&server);
     assert_eq!(client.call(&["GET", "version"]).text(), "1");
     client.call(&["SET", "version", "2"]);
-    server.shutdown();
+    server.close().expect("a disk with room");
     assert_eq!(connect(&start("")).call(&["GET", "version"]).text(), "1", "without rules nothing is saved");
 }

@@ -1,12 +1,12 @@
 //! Snapshots taken while clients write: each is the data at one moment.
 
 use crate::common::{LOCAL, config_of, connect};
+use redoubt_durability::snapshot::{Format, SnapshotError, Target};
+use redoubt_engine::log::Consumer;
 use redoubt_locks::Mutex;
 use redoubt_persistence::rdb::{KeyRecord, Options, Reader, Record};
-use redoubt_server::apply::{Applier, Origin};
-use redoubt_server::digest::Digest;
-use redoubt_server::log::Consumer;
-use redoubt_server::snapshot::{Format, SnapshotError, Target};
+use redoubt_replicator::apply::{Applier, Origin};
+use redoubt_replicator::digest::Digest;
 use redoubt_server::{Handle, Server};
 use redoubt_store::EncodingLimits;
 use redoubt_tests::TestClient;

@@ -1,8 +1,8 @@
 //! A server ends with a thread or a task that it cannot do without.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
+use redoubt_config::Config;
 use redoubt_engine::core::vital::VitalThread;
-use redoubt_server::config::Config;
 use redoubt_server::{Handle, Server};
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
 //! TLS of the commands that connect to servers: with the options of redis-cli, `--cacert`, `--cert`, `--key` and `--insecure`.
 
 use crate::error::ToolError;
-use redoubt_server::config::Source;
-use redoubt_server::remote::Encryption;
+use redoubt_client::remote::Encryption;
+use redoubt_config::Source;
 use std::path::PathBuf;
 use std::sync::OnceLock;
 

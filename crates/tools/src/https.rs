@@ -1,7 +1,7 @@
 //! The HTTP client for the API of Kubernetes and for S3. It has the server's verifier of certificates, because that of ureq
 //! refuses the self-signed ones that OpenSSL makes and Go accepts.
 
-use redoubt_server::remote::Encryption;
+use redoubt_client::remote::Encryption;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use std::io::{self, Read, Write};

@@ -1,4 +1,6 @@
 //! The commands of `redoubt-server` that are not the server. They reach servers only as clients do.
+//!
+//! This crate is private to Redoubt, and changes with any version. Programs use `redoubt-server`.
 
 mod backup;
 pub mod check;

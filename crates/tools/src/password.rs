@@ -1,13 +1,6 @@
-//! The password of containers: in the environment, or in a file that the environment names. Another such file has users.
+//! The password of containers: in the environment, or in a file that the environment names.
 
-use redoubt_server::SecretFiles;
-use redoubt_server::config::{Config, decode_text};
-
-/// The files that the environment names. The server follows their changes.
-pub fn files() -> SecretFiles {
-    let path = |name: &str| std::env::var_os(name).filter(|path| !path.is_empty()).map(Into::into);
-    SecretFiles { password: path("REDOUBT_PASSWORD_FILE"), users: path("REDOUBT_USERS_FILE") }
-}
+use redoubt_config::{Config, decode_text};
 
 /// The password that the environment has, or the file that it names.
 ///

@@ -2,7 +2,7 @@
 
 use crate::connection::{NodeOptions, RefusalKind, RemoteError};
 use crate::error::ToolError;
-use redoubt_server::remote::text;
+use redoubt_client::remote::text;
 use std::time::Duration;
 
 /// Returns the reply to PING, if it shows that the server is alive.

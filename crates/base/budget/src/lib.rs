@@ -2,6 +2,8 @@
 //!
 //! If the time is too much for a worker thread, the handler is called on a thread of the pool, with the locks and the permit that
 //! the call has. If the memory is too much, the call is refused (docs/decisions/0037-limits.md).
+//!
+//! This crate is private to Redoubt, and changes with any version. Programs use `redoubt-server`.
 
 mod pattern;
 

@@ -4,8 +4,9 @@
 //!   On a node of a deployment it jumps only after the other nodes have confirmed the new time.
 //! - [`steady_ms`]: time that passes while the machine runs. Everything that waits or is put off goes by it.
 //! - [`lease_now`]: time that passes while the machine sleeps, too. Leases go by it.
+//!
+//! This crate is private to Redoubt, and changes with any version. Programs use `redoubt-server`.
 
-#[doc(hidden)]
 pub mod steps;
 
 use redoubt_ha::Time;
@@ -23,7 +24,6 @@ pub fn unix_ms() -> i64 {
 
 /// By how much a test has set the time of day, milliseconds. Release builds have no such thing.
 #[cfg(debug_assertions)]
-#[doc(hidden)]
 pub static SET_BY_MS: AtomicI64 = AtomicI64::new(0);
 
 /// Returns milliseconds of a monotonic clock. Never 0.

@@ -1,4 +1,6 @@
 //! Makes the names in a folder durable, as far as its file system can.
+//!
+//! This crate is private to Redoubt, and changes with any version. Programs use `redoubt-server`.
 
 use std::io::{ErrorKind, Result};
 use std::path::Path;

@@ -1,5 +1,7 @@
 //! The locks of the server: those of `parking_lot`, whose order builds with debug assertions check if `REDOUBT_LOCK_ORDER` is set
 //! (docs/decisions/0043-lock-order.md).
+//!
+//! This crate is private to Redoubt, and changes with any version. Programs use `redoubt-server`.
 
 #[cfg(debug_assertions)]
 mod checked;

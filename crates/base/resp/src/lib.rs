@@ -1,4 +1,6 @@
 //! RESP2 and RESP3 wire format: the request parser and the reply writer. Knows nothing of commands or sockets.
+//!
+//! This crate is private to Redoubt, and changes with any version. Programs use `redoubt-server`.
 
 mod double;
 mod inline;

@@ -35,7 +35,6 @@ impl<'a> Reply<'a> {
 
     /// Has `bulk_shared` add its strings to `shared` instead of copying them. The caller inserts each at its position of the output.
     /// A caller that discards the reply must clear `shared` too. `truncate` and `open` invalidate the recorded positions.
-    #[doc(hidden)]
     #[inline]
     pub fn share_into(&mut self, shared: Option<&'a mut Vec<(usize, Bytes)>>) {
         self.shared = shared;
@@ -48,7 +47,6 @@ impl<'a> Reply<'a> {
     }
 
     /// Writes no byte strings from here on, for a reply that nobody reads. That does not count as exceeding a limit.
-    #[doc(hidden)]
     #[inline]
     pub fn leave_strings_out(&mut self) {
         (self.end, self.is_unread) = (0, true);
@@ -132,7 +130,6 @@ impl<'a> Reply<'a> {
     }
 
     /// Writes a byte string, without a copy if the output can share it.
-    #[doc(hidden)]
     pub fn bulk_shared(&mut self, bytes: Bytes) {
         if self.shared.is_none() || self.out.len() >= self.end {
             return self.bulk(&bytes);

@@ -28,7 +28,6 @@ pub type HealthFinding = (HealthLevel, String);
 
 /// The result of asking a member for its INFO.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub enum MemberAnswer<'a> {
     /// Its reply.
     Info(&'a ServerInfo),

@@ -126,7 +126,6 @@ impl ServerInfo {
     }
 
     /// True if a replica is outside of its in-sync set only because it is slow. It returns when it is needed.
-    #[doc(hidden)]
     pub fn is_slow(&self, node: &NodeStatus) -> bool {
         self.numbered("ha_node")
             .any(|fields| fields.get("id") == Some(&&*node.id) && fields.get("slow") == Some(&"1"))

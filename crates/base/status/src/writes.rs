@@ -7,7 +7,6 @@ pub const FENCE_MIN: u32 = 1_000_000;
 
 /// The state of writes at one server.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum WriteVerdict {
     /// The server is a replica, a witness or part of a standby, so writes are not its task.
     Elsewhere,
@@ -21,7 +20,6 @@ pub enum WriteVerdict {
 
 /// The reason why a primary runs no write.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct WriteStop {
     /// The name of the condition.
     pub cause: String,

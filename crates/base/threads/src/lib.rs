@@ -1,5 +1,7 @@
 //! The only module that starts threads. A thread of its own is for work whose number the server fixes. Work that clients or other
 //! nodes can multiply goes to a [`JobPool`].
+//!
+//! This crate is private to Redoubt, and changes with any version. Programs use `redoubt-server`.
 
 mod change_signal;
 mod pool;
@@ -20,7 +22,6 @@ thread_local! {
 }
 
 /// Runs `work`. The threads that it starts begin with `setup`, and so do all that those start.
-#[doc(hidden)]
 pub fn with_setup<T>(setup: impl Fn() + Send + Sync + 'static, work: impl FnOnce() -> T) -> T {
     /// Guard that puts the former step back.
     struct SetupGuard(ThreadSetup);

@@ -19,7 +19,7 @@ impl Reconciler<'_> {
         let (stored, by_files) = (&self.next.own_defaults, self.default_by_files());
         let kept = match self.at.membership {
             NodeArrival::Newcomer => stored.get(&self.at.node).or(stored.values().next()),
-            // After a rollback, an earlier release may have read other passwords in the files.
+            // The folder may come from a release that has read other passwords in the files, and recorded nothing.
             _ => stored
                 .get(&self.at.node)
                 .filter(|rules| by_files == OPEN || passwords::of(rules) == passwords::of(&by_files)),

@@ -25,7 +25,6 @@ const SOURCES: [(LineSource, &str); 4] = [
 /// A fact that tells an edit of a file from a line that the deployment has had. The position of a variant is its number in
 /// `raft.redb`, so new ones go last.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum LoginFact {
     /// The password file has replaced a password, which stays valid for a while.
     Grace {
@@ -95,7 +94,6 @@ impl LoginFact {
 
 /// The steps from one agreed state to another. A node takes them in the order of the fields, and may stop after any of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct AgreementSteps {
     /// The graces that begin. Each comes before its password, or that might never end.
     pub graces: Vec<LoginFact>,

@@ -136,7 +136,7 @@ pub struct NodeLines {
     pub grace_until_ms: Option<i64>,
     /// The ids of lines that the node has saved, until the deployment knows them.
     pub saved: BTreeMap<AgreedItem, String>,
-    /// The lines that the records of earlier releases tell of. They count for items of which no line is known.
+    /// The lines that the records in the node's folder tell of. They count for items of which no line is known.
     pub earlier: Agreement,
     /// The values of the deployment that the node has left, until it has come to another.
     pub former: Option<FormerValues>,

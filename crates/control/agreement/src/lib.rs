@@ -21,8 +21,7 @@
 //! `by_files` gives the users of a start, `default_user` the default user of nodes that have not agreed on one, and `invariants` checks
 //! each result.
 //!
-//! Only Redoubt's own crates use this one, and it promises no stable interface.
-#![doc(hidden)]
+//! This crate is private to Redoubt, and changes with any version. Programs use `redoubt-server`.
 
 mod apply;
 mod by_files;

@@ -84,8 +84,6 @@ impl Reconciliation {
 
     /// Keeps the state from growing with its history: forgets the users whose lines were removed longest ago, and keeps `kept` of
     /// them. `agreed` is the state that the decision was made from.
-    ///
-    /// Only call it if all nodes do. One that does not would propose the lines of an earlier release's records again and again.
     pub fn forget_removed_users(&mut self, agreed: &Agreement, kept: usize) {
         if self.next.forget_removed_users(agreed, kept) {
             self.proposals = agreed.changes_to(&self.next);

@@ -9,8 +9,6 @@
 //! another version is refused by name, and the encoding inside can be replaced by counting the version up. Every kind has
 //! a limit; nothing is allocated because a length in the input says so.
 
-#[allow(deprecated)]
-pub use crate::compat::Kind;
 use bincode::Options;
 use crc_fast::{CrcAlgorithm, Digest};
 use serde::{Serialize, de::DeserializeOwned};
@@ -18,7 +16,7 @@ use serde::{Serialize, de::DeserializeOwned};
 /// Bytes in front of a body.
 pub const HEADER: usize = 12;
 
-/// The version of all records but those of the control plane, whose version the deployment chooses.
+/// The version of all records but those of the control plane, which have it only in format 1.
 pub const VERSION: u8 = 1;
 /// The version of the control plane's records in formats 2 and 3: they have numbered fields.
 pub(crate) const NUMBERED: u8 = 2;

@@ -10,7 +10,6 @@ use super::settings::{Settings, StartError};
 use super::standing::Standing;
 use super::storage::{Applied, RaftStore};
 use super::types::{EncodedOutcome, Facts, Proposal};
-use redoubt_ha::ControlFormat;
 use std::marker::PhantomData;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -63,24 +62,7 @@ impl<F: Facts> Driver<F> {
     ///
     /// # Errors
     /// When its file or its sockets cannot be used.
-    pub async fn start(settings: Settings) -> Result<(Driver<F>, Inbox<F>), StartError> {
-        Driver::start_encrypted(settings, Arc::new(Plain)).await
-    }
-
-    /// Like `start`, with encrypted connections between the nodes.
-    ///
-    /// # Errors
-    /// As [`Driver::start`].
-    pub async fn start_encrypted(
-        settings: Settings,
-        encryption: Arc<dyn Encryption>,
-    ) -> Result<(Driver<F>, Inbox<F>), StartError> {
-        Driver::start_as(settings, encryption, DeploymentOrigin::default()).await
-    }
-
-    /// Like `start_encrypted`, for a node whose settings name its deployment.
-    #[doc(hidden)]
-    pub async fn start_as(
+    pub async fn start(
         settings: Settings,
         encryption: Arc<dyn Encryption>,
         origin: DeploymentOrigin,
@@ -90,7 +72,6 @@ impl<F: Facts> Driver<F> {
     }
 
     /// Starts a new node whose file is on this disk. For tests of disks that fail.
-    #[doc(hidden)]
     pub async fn start_on_disk(
         disk: impl redb::StorageBackend,
         settings: Settings,
@@ -105,8 +86,7 @@ impl<F: Facts> Driver<F> {
         encryption: Arc<dyn Encryption>,
         origin: DeploymentOrigin,
     ) -> Result<(Driver<F>, Inbox<F>), StartError> {
-        let nothing =
-            F::nothing().and_then(|entry| F::encode_entry(&entry, ControlFormat::V1).ok()).map(Proposal);
+        let nothing = F::nothing().and_then(|entry| F::encode_entry(&entry).ok()).map(Proposal);
         let (node, control, standing) =
             Node::start(store.parts, settings, encryption, origin, nothing).await?;
         let driver = Driver { node: Arc::new(node), facts: PhantomData };
@@ -118,7 +98,7 @@ impl<F: Facts> Driver<F> {
     /// # Errors
     /// Returns why there is no outcome.
     pub async fn propose(&self, entry: &F::Entry) -> Result<(u64, F::Outcome), ProposeError> {
-        let proposal = Proposal(F::encode_entry(entry, self.net.format()).map_err(failed)?);
+        let proposal = Proposal(F::encode_entry(entry).map_err(failed)?);
         outcome::<F>(self.propose_here(proposal).await?)
     }
 
@@ -127,7 +107,7 @@ impl<F: Facts> Driver<F> {
     /// # Errors
     /// Returns why there is no outcome.
     pub async fn propose_anywhere(&self, entry: &F::Entry) -> Result<(u64, F::Outcome), ProposeError> {
-        let proposal = Proposal(F::encode_entry(entry, self.net.format()).map_err(failed)?);
+        let proposal = Proposal(F::encode_entry(entry).map_err(failed)?);
         let proposed = match self.propose_here(proposal.clone()).await {
             Err(ProposeError::NotLeader(Some(leader))) if leader != self.me().node => {
                 self.propose_to(leader, proposal).await

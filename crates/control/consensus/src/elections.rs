@@ -35,7 +35,7 @@ pub(super) struct Elections {
     voting: RwLock<()>,
     /// The number of votes that this process had given when it last heard a leader.
     votes_when_led: AtomicU64,
-    /// The highest term that a refusal has named. Released nodes refuse pre-votes for lower ones.
+    /// The highest term that a refusal has named. A node may refuse pre-votes for lower ones.
     highest_term: AtomicU64,
     /// Notified when this node has refused a candidate only because its own log is longer.
     outranks: Notify,

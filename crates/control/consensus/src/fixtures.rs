@@ -1,8 +1,8 @@
 //! Fixtures for tests of storage and whole nodes: a state machine that adds numbers, and a failing disk.
 
 use super::Facts;
-use redb::StorageBackend;
 use redb::backends::InMemoryBackend;
+use redb::{BackendError, StorageBackend};
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::sync::Arc;
@@ -41,29 +41,29 @@ impl FailingDisk {
         (FailingDisk { memory: InMemoryBackend::new(), fails: Arc::clone(&fails), error }, fails)
     }
 
-    fn check(&self) -> io::Result<()> {
-        if self.fails.load(Relaxed) { Err(io::Error::from_raw_os_error(self.error)) } else { Ok(()) }
+    fn check(&self) -> Result<(), BackendError> {
+        if self.fails.load(Relaxed) { Err(io::Error::from_raw_os_error(self.error).into()) } else { Ok(()) }
     }
 }
 
 impl StorageBackend for FailingDisk {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.memory.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.memory.read(offset, out)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.check().and_then(|()| self.memory.set_len(len))
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         self.check().and_then(|()| self.memory.sync_data())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         self.check().and_then(|()| self.memory.write(offset, data))
     }
 }

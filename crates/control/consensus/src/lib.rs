@@ -13,10 +13,11 @@
 //! - [`Node`]: one node. [`Driver`] adds the type of the facts, and its [`Inbox`] is what controllers and agents are told.
 //!
 //! What is agreed on is [`Facts`]: the `DeploymentFacts` of `redoubt_ha`, and whatever tests like.
+//!
+//! This crate is private to Redoubt, and changes with any version. Programs use `redoubt-server`.
 
 mod clock;
 pub mod codec;
-mod compat;
 mod driver;
 mod elections;
 #[cfg(test)]
@@ -39,28 +40,21 @@ mod storage;
 mod ticker;
 mod types;
 
-#[doc(hidden)]
-#[allow(deprecated)]
-pub use compat::{decode_message, encode_message};
 pub use driver::{Driver, Inbox};
-#[doc(hidden)]
-pub use format::{decode_node_message, encode_node_message};
+pub use format::{decode_message, encode_message};
 pub use group::GroupError;
-#[doc(hidden)]
 pub use network::is_own_ip;
 pub use network::{
     Connection, Connections, Encryption, MemberKeys, NameAnswer, NameCache, OwnAddress, Peer, PeerAddresses,
     PeerAnswer, Plain, PublicKey, Secret, Stream, Traffic,
 };
 pub use node::Node;
-#[doc(hidden)]
 pub use origin::{DeploymentOrigin, HISTORY_BITS};
 pub use propose::ProposeError;
 pub use redoubt_clock::lease_now as now;
 pub use settings::{Settings, StartError};
 pub use standing::Standing;
-pub use storage::{Applied, discard, has_record, leave, leave_for, refound};
-#[doc(hidden)]
+pub use storage::{Applied, discard, has_record, leave, refound};
 pub use storage::{deployment_of_backup, restore_backup};
 pub use ticker::{AlignedTimer, next_beat};
 pub use types::Facts;

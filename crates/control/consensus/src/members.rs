@@ -57,7 +57,6 @@ impl Node {
     }
 
     /// Enters joint consensus with these voter sets and stops there. For tests of a leader that dies during a change.
-    #[doc(hidden)]
     pub async fn begin_change(&self, config: Vec<BTreeSet<u64>>) {
         let member = |(node, address): (NodeId, String)| (node.0, MemberAddress { address });
         let addresses: BTreeMap<u64, MemberAddress> = self.members().into_iter().map(member).collect();

@@ -25,7 +25,6 @@ use super::ticker::RaftTicker;
 use super::types::{EncodedOutcome, MemberAddress, Proposal, Types};
 use futures_util::future::BoxFuture;
 use openraft::{Config, Raft, SnapshotPolicy};
-use redoubt_ha::ControlFormat;
 use redoubt_ha::{Incarnation, Latency, NodeId, Process, Timing};
 use redoubt_locks::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -208,11 +207,6 @@ impl Node {
         })
     }
 
-    /// Sets the format that the group has agreed on. Entries are proposed in it, and programs that cannot read it are refused.
-    pub fn set_format(&self, format: ControlFormat) {
-        self.net.format.store(format.0, Relaxed);
-    }
-
     /// Switches between the heartbeats of an idle deployment and the normal ones.
     pub fn set_idle(&self, on: bool) {
         self.is_idle.store(on, Relaxed);
@@ -230,13 +224,11 @@ impl Node {
 
     /// Sets the number of this node's databases, which `setting` gives, and the number up to the last one that has keys in its deployment.
     /// Two nodes refuse each other if one of them lacks a database with keys.
-    #[doc(hidden)]
     pub fn set_databases(&self, setting: &str, all: usize, used: usize) {
         *self.net.databases.lock() = Some(DatabaseCounts { setting: setting.into(), all, used });
     }
 
     /// Returns the number of databases that a node had when it last connected.
-    #[doc(hidden)]
     #[must_use]
     pub fn databases_of(&self, node: NodeId) -> Option<usize> {
         self.net.peer_databases.lock().get(&node.0).copied()
@@ -288,7 +280,6 @@ impl Node {
     }
 
     /// Returns the time for which this node's disk has been busy with one write.
-    #[doc(hidden)]
     #[must_use]
     pub fn disk_busy_for(&self) -> Duration {
         self.net.disk.busy_for()
@@ -421,24 +412,9 @@ impl Node {
         self.net.address(node.0)
     }
 
-    /// Replaces the password that admits a node. Connections that were made with the former one end.
-    pub fn set_secret(&self, secret: Secret) {
-        self.set_secrets(vec![secret]);
-    }
-
-    /// As `set_secret`, with several passwords that each admit a node.
+    /// Replaces the passwords that admit a node. Connections that were made with a former one end.
     pub fn set_secrets(&self, secrets: Vec<Secret>) {
         self.net.keyring.send_modify(|keyring| keyring.passwords = secrets);
-    }
-
-    /// Sets a secret that all members share, for those that have no key of their own.
-    pub fn set_agreed_secret(&self, secret: Secret) {
-        self.net.keyring.send_modify(|keyring| keyring.shared = Some(secret));
-    }
-
-    /// Ends the secret that all members share, and the connections that were made with it.
-    pub fn drop_agreed_secret(&self) {
-        self.net.keyring.send_modify(|keyring| keyring.shared = None);
     }
 
     /// Returns the public half of this node's own key, which it keeps for as long as it has its file.
@@ -461,7 +437,6 @@ impl Node {
     }
 
     /// Replaces a silent connection to a node, which would wait for TCP's backoff when the network works again.
-    #[doc(hidden)]
     pub fn redial(&self, node: NodeId) {
         self.net.redial(node.0);
     }
@@ -529,7 +504,6 @@ impl Node {
     }
 
     /// Returns the highest commit index that a leader has told. A node that has applied less is catching up.
-    #[doc(hidden)]
     #[must_use]
     pub fn leader_commit(&self) -> u64 {
         self.net.leader_commit.load(Relaxed)
@@ -539,7 +513,6 @@ impl Node {
     ///
     /// # Errors
     /// When the disk fails.
-    #[doc(hidden)]
     pub fn flush(&self) -> BoxFuture<'_, io::Result<()>> {
         Box::pin(self.identities.flush())
     }

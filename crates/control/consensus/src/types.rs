@@ -2,7 +2,6 @@
 //! interprets them.
 
 use super::codec::{self, CodecError, RecordKind};
-use redoubt_ha::ControlFormat;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::fmt;
 
@@ -39,8 +38,8 @@ pub trait Facts: Clone + Default + fmt::Debug + Serialize + DeserializeOwned + S
         codec::decode(RecordKind::Facts, bytes)
     }
 
-    /// Encodes an entry for a group that writes this format.
-    fn encode_entry(entry: &Self::Entry, _format: ControlFormat) -> Result<Vec<u8>, CodecError> {
+    /// Encodes an entry.
+    fn encode_entry(entry: &Self::Entry) -> Result<Vec<u8>, CodecError> {
         codec::encode(RecordKind::Proposal, entry)
     }
 

@@ -40,7 +40,13 @@ impl TestRaftNode {
     async fn start(directory: &Path) -> TestRaftNode {
         let listener = StdListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        let (driver, inbox) = Driver::start(settings(directory, listener, "secret")).await.unwrap();
+        let (driver, inbox) = Driver::start(
+            settings(directory, listener, "secret"),
+            Arc::new(redoubt_consensus::Plain),
+            redoubt_consensus::DeploymentOrigin::default(),
+        )
+        .await
+        .unwrap();
         TestRaftNode { driver, inbox, address }
     }
 
@@ -508,7 +514,13 @@ async fn strangers_get_nothing_and_give_nothing() {
     let listener = StdListener::bind("127.0.0.1:0").unwrap();
     let settings = settings(scratch.path(), listener, "another secret");
     let address = settings.address.clone();
-    let (stranger, mut inbox): (Driver<Sum>, Inbox<Sum>) = Driver::start(settings).await.unwrap();
+    let (stranger, mut inbox): (Driver<Sum>, Inbox<Sum>) = Driver::start(
+        settings,
+        Arc::new(redoubt_consensus::Plain),
+        redoubt_consensus::DeploymentOrigin::default(),
+    )
+    .await
+    .unwrap();
     // The same secret, but a deployment of its own.
     let neighbour = TestRaftGroup::started(1).await;
     let it = &neighbour.nodes[0];

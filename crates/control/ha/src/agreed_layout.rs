@@ -1,8 +1,8 @@
 //! The inputs of a cluster's plan, and the part of them that the nodes agree on beside the topology.
 //!
 //! Two primaries that plan from different inputs can send their slots to the same shard. So the Raft leader decides which nodes count and
-//! which settings hold, and commits that with the final owner of each slot that has to move. Before control format 4 there is no such
-//! entry, and each node goes by its own settings and by the nodes that it hears.
+//! which settings hold, and commits that with the final owner of each slot that has to move. Until the first such entry,
+//! each node goes by its own settings and by the nodes that it hears.
 
 use crate::ids::{NodeId, ShardId};
 use crate::pins::{REBALANCE, REPLICA_MIGRATION};
@@ -17,7 +17,6 @@ const REPLICAS: &str = "cluster-replicas-per-shard";
 
 /// The settings of a layout that the topology does not have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct LayoutSettings {
     /// `cluster-replicas-per-shard`, and the primary.
     pub copies: usize,

@@ -26,8 +26,7 @@ impl AutomaticStep {
 }
 
 impl Topology {
-    /// Returns the entry for a step. `copies` is the number that a shard should have. Earlier formats have no such entry, so there
-    /// the check here is the only one.
+    /// Returns the entry for a step. `copies` is the number that a shard should have.
     ///
     /// # Errors
     /// When the step would be void now.
@@ -38,10 +37,7 @@ impl Topology {
         rules: SafetyRules,
     ) -> Result<TopologyEntry, VoidReason> {
         self.after(&step, copies, rules)?;
-        Ok(match self.format >= ControlFormat::V3 {
-            true => TopologyEntry::Automatic { step, copies },
-            false => step.unchecked(),
-        })
+        Ok(TopologyEntry::Automatic { step, copies })
     }
 
     /// Applies a step if the rule allows it.
@@ -130,13 +126,10 @@ impl Topology {
                 };
                 let is_proved = match *reason {
                     GiveUpReason::StoredBy(node) => lists(node),
-                    GiveUpReason::NothingStored => {
-                        self.format < ControlFormat::V3 || self.caches.contains(&process.node)
-                    }
+                    GiveUpReason::NothingStored => self.caches.contains(&process.node),
                     GiveUpReason::DiskIsGone => true,
                     GiveUpReason::NoSlots => {
-                        self.format >= ControlFormat::V3
-                            && self.shard_of(process.node).is_some_and(|(id, _)| !self.has_slots(id))
+                        self.shard_of(process.node).is_some_and(|(id, _)| !self.has_slots(id))
                     }
                 };
                 is_proved.then_some(()).ok_or(VoidReason::CostsCopy)
@@ -147,7 +140,7 @@ impl Topology {
     /// True for a shard that a drain does without: it has no slots, or no node that stays.
     fn is_given_up(&self, id: ShardId, copies: usize) -> bool {
         if self.format < ControlFormat::V4 {
-            return crate::compat::ends_in_format_3(self, id, copies);
+            return crate::drain_of_format_3::ends(self, id, copies);
         }
         let leaving = self.draining();
         !leaving.is_empty() && (!self.has_slots(id) || self.shards[&id].replicas.is_subset(&leaving))
@@ -177,9 +170,7 @@ impl Topology {
         }
         // Without a second node that may lead, the next failure stops the writes.
         let loses_successor = after.leaders(new) < self.leaders(old).min(copies).min(2);
-        // Before format 3 a new replica counts at once, and the drain of a dead one could not end without it.
-        let must_wait = self.format < ControlFormat::V3 && !old.replicas.is_disjoint(&self.draining());
-        if loses_successor || (self.takes_writes(old) && !after.takes_writes(new) && !must_wait) {
+        if loses_successor || (self.takes_writes(old) && !after.takes_writes(new)) {
             return Err(VoidReason::StopsWrites);
         }
         Ok(())

@@ -1,7 +1,7 @@
 //! Which members count as copies of their shard, and which member a new node replaces (docs/decisions/0049-automatic-steps.md).
-//! The facts exist from control format 3 on. Before that every replica counts.
+//! Entries of control formats 1 and 2 leave these facts empty, so each replica from that time counts.
 
-use crate::ids::{NodeId, SetVersion, ShardId};
+use crate::ids::{NodeId, ShardId};
 use crate::rules::{SafetyRule, SafetyRules};
 use crate::topology::{ControlFormat, Shard, Topology};
 
@@ -70,23 +70,8 @@ impl Topology {
         }
     }
 
-    /// Returns the members that a node replaces, if they stay silent. Before format 3 nothing says which node is new, so these are
-    /// all at its address that have no copy of another shard.
-    #[doc(hidden)]
+    /// Returns the members that a node replaces, if they stay silent.
     pub fn replaced_by(&self, new: NodeId) -> impl Iterator<Item = NodeId> {
-        let address = |node| self.members.get(&node).map(|member| &member.announcement.peers);
-        let home = |node| self.shard_of(node).map(|(id, _)| id);
-        let never_had_data = |node, id| {
-            self.shards[&id].version == SetVersion(1) && !self.shards[&id].in_sync.contains_key(&node)
-        };
-        let is_replaced = move |old: &NodeId| match self.format >= ControlFormat::V3 {
-            true => self.replacements.get(old) == Some(&new),
-            false => {
-                *old != new
-                    && address(*old) == address(new)
-                    && home(*old).is_none_or(|id| home(new) == Some(id) || never_had_data(*old, id))
-            }
-        };
-        self.members.keys().copied().filter(is_replaced)
+        self.replacements.iter().filter(move |(_, by)| **by == new).map(|(old, _)| *old)
     }
 }

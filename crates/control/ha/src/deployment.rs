@@ -1,7 +1,7 @@
 //! All that the nodes agree on through Raft, and the entries that change it.
 //!
-//! The released [`Topology`] and [`TopologyEntry`] can gain no field and no variant. So [`DeploymentFacts`] holds the topology and the
-//! later facts beside it, and [`DeploymentEntry`] has their entries (docs/decisions/0028-node-protocol.md).
+//! [`DeploymentFacts`] holds the [`Topology`] and the facts beside it, and [`DeploymentEntry`] has their entries. Both are stored with
+//! this nesting (docs/decisions/0028-node-protocol.md).
 
 use crate::agreed_layout::{AgreedLayout, LayoutInputs, LayoutSettings};
 use crate::ancestry::EpochAncestry;
@@ -22,21 +22,20 @@ use std::sync::Arc;
 
 /// The state that all nodes agree on through Raft. Its large parts are shared between its versions.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct DeploymentFacts {
-    /// The members, shards, slots, settings and users. From format 4 on, a deleted user leaves nothing there.
+    /// The members, shards, slots, settings and users. A deleted user leaves nothing there.
     pub topology: Arc<Topology>,
     /// The facts that tell an edit of a file from a line that the deployment has had.
     pub logins: Arc<BTreeSet<LoginFact>>,
-    /// The newest format of each program that has set `ha-control-format` by a command.
+    /// The newest format of each program that has set `ha-control-format` by a command. It is stored, and no decision reads it.
     pub limit_setters: BTreeSet<ControlFormat>,
-    /// The starts of each shard's last epochs, from format 4 on.
+    /// The starts of each shard's last epochs.
     epochs: BTreeMap<ShardId, Arc<EpochAncestry>>,
-    /// The number of databases of each member that holds data, from format 4 on.
+    /// The number of databases of each member that holds data.
     pub databases: BTreeMap<NodeId, usize>,
-    /// The number of users that were ever deleted, from format 4 on.
+    /// The number of users that were ever deleted.
     pub user_deletions: u64,
-    /// The inputs of a cluster's plan, from format 4 on.
+    /// The inputs of a cluster's plan.
     pub(crate) layout: Option<Arc<AgreedLayout>>,
 }
 
@@ -44,7 +43,6 @@ record!(DeploymentFacts { required: 1 topology; optional: 2 logins, 3 limit_sett
 
 /// An entry of the Raft log. The position of a variant is its number in files, so new ones go last.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum DeploymentEntry {
     /// Changes the topology.
     Topology(TopologyEntry),
@@ -65,6 +63,18 @@ pub enum DeploymentEntry {
     Layout(AgreedLayout),
 }
 
+impl DeploymentEntry {
+    /// The switch to the newest control format. It is the first entry of a new deployment.
+    pub const SWITCH: DeploymentEntry =
+        DeploymentEntry::Topology(TopologyEntry::Fact(Fact::Format(ControlFormat::NEWEST)));
+}
+
+impl From<Topology> for DeploymentFacts {
+    fn from(topology: Topology) -> DeploymentFacts {
+        DeploymentFacts { topology: Arc::new(topology), ..DeploymentFacts::default() }
+    }
+}
+
 impl From<TopologyEntry> for DeploymentEntry {
     fn from(entry: TopologyEntry) -> DeploymentEntry {
         DeploymentEntry::Topology(entry)
@@ -77,9 +87,8 @@ impl From<Fact> for DeploymentEntry {
     }
 }
 
-/// The reason why an epoch has begun, with the causes that the released [`FailoverCause`] lacks.
+/// The reason why an epoch has begun. The stored [`FailoverCause`] has no variant for a takeover.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum EpochCause {
     /// The cause that the topology names.
     Failover(FailoverCause),
@@ -149,10 +158,10 @@ impl DeploymentFacts {
         }
     }
 
-    /// True from format 4 on. An earlier format cannot store the further facts, so no node may derive them.
+    /// True until the deployment has switched to the newest control format. A node decides nothing meanwhile, and only elects.
     #[must_use]
-    pub fn is_typed(&self) -> bool {
-        self.topology.format >= ControlFormat::V4
+    pub fn awaits_switch(&self) -> bool {
+        self.topology.format < ControlFormat::NEWEST
     }
 
     fn change_topology(
@@ -198,13 +207,13 @@ impl DeploymentFacts {
 
     /// Goes on with these nodes alone, because an operator has given up the majority.
     pub fn take_over(&mut self, left: &Survivors) {
+        // No majority is left to commit the switch. The entry is void if it has happened.
+        _ = self.apply(&DeploymentEntry::SWITCH, SafetyRules::default());
         Arc::make_mut(&mut self.topology).keep_only(left);
-        if self.is_typed() {
-            for id in self.topology.shards.keys() {
-                Arc::make_mut(self.epochs.entry(*id).or_default()).take_over();
-            }
-            self.forget_former_members();
+        for id in self.topology.shards.keys() {
+            Arc::make_mut(self.epochs.entry(*id).or_default()).take_over();
         }
+        self.forget_former_members();
     }
 
     /// Returns the reason why the present epoch of a shard has begun.

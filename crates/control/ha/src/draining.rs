@@ -1,6 +1,5 @@
 //! The nodes that leave a cluster for good (`cluster-drain`). The steps of a drain come from `layout`.
 
-pub use crate::compat::DrainPlan;
 use crate::ids::NodeId;
 use std::collections::BTreeSet;
 

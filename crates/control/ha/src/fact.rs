@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 pub enum Fact {
     /// Changes nothing. Its commit shows that a majority answers.
     Nothing,
-    /// All members write this format from now on. Void unless it is a later one.
+    /// The rules of this format apply the entries from now on. Void unless it is a later one.
     Format(ControlFormat),
     /// Registers a node's public key.
     AddKey(NodeId, [u8; 32]),

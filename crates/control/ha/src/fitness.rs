@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 /// The verdict of a node on itself: fit, or the cause why it is not. With several causes, the first one of this list counts.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "u8", into = "u8")]
-#[non_exhaustive]
 pub enum Verdict {
     /// The node can do all its work.
     #[default]
@@ -253,7 +252,6 @@ impl From<Verdict> for u8 {
 
 /// The verdict of a member, and its consequence.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct MemberFitness {
     /// The member's last verdict.
     pub verdict: Verdict,
@@ -263,7 +261,6 @@ pub struct MemberFitness {
 
 /// The outcomes of a node's recent work, as its driver has seen them.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct HealthSigns {
     /// True if the last attempt to open a file has failed for lack of descriptors.
     pub lacks_descriptors: bool,

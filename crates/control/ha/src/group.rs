@@ -1,8 +1,6 @@
 //! A node's status in the Raft group, and membership changes, one at a time: adding learners, replacing voters,
 //! removing forgotten nodes.
 
-#[allow(deprecated)]
-pub use crate::compat::Step;
 use crate::ids::{NodeId, Process};
 use crate::time::Time;
 use crate::topology::FANOUT;

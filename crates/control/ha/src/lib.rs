@@ -28,25 +28,25 @@
 //! - A position's epoch is that of the last record held. Nobody in the in-sync set is given a full resync.
 //! - A learner becomes a voter only if it has the log and has answered something sent within `Timing::reachable`. A node that
 //!   hears no leader for two leases asks to be let in again.
+//!
+//! This crate is private to Redoubt, and changes with any version. Programs use `redoubt-server`.
 
 pub mod admission;
 pub mod agent;
 mod agreed_layout;
 mod ancestry;
-#[doc(hidden)]
 pub mod automatic;
 pub mod bootstrap;
 pub mod claims;
 mod clocks;
 pub mod commit;
-mod compat;
-#[doc(hidden)]
 pub mod contact;
 pub mod controller;
 mod copies;
 pub mod departure;
 mod deployment;
 pub mod differences;
+mod drain_of_format_3;
 pub mod draining;
 pub mod entry;
 pub mod event;
@@ -57,20 +57,17 @@ pub mod handover;
 pub mod holdups;
 pub mod ids;
 mod invariants;
-#[doc(hidden)]
 pub mod layout;
 pub mod lease;
 pub mod membership;
 pub mod message;
 pub mod node;
-#[doc(hidden)]
 pub mod pins;
 pub mod placement;
 pub mod quorum_loss;
 pub mod ranking;
 mod record;
 pub mod release;
-mod report;
 pub mod rules;
 pub mod slot_move;
 pub mod spread;
@@ -84,7 +81,6 @@ pub use fact::Fact;
 pub use fitness::{HealthSigns, MemberFitness, Verdict};
 pub use ids::{Epoch, Incarnation, Mandate, NodeId, Process, SetVersion, ShardId, ShardPosition};
 pub use redoubt_agreement::LoginFact;
-pub use report::{NodeMessage, NodeReport, ReportedHeartbeat};
 pub use rules::{SafetyRule, SafetyRules};
 pub use time::{Latency, Time, TimeSpan, Timing};
 pub use topology::ControlFormat;

@@ -3,6 +3,7 @@
 
 use crate::bootstrap::Hello;
 use crate::contact::ContactReport;
+use crate::fitness::Verdict;
 use crate::ids::{Epoch, NodeId, Process, SetVersion, ShardId, ShardPosition};
 use crate::record::record;
 use crate::stored_copy::{LostCopy, StorageReport, StoredCopy};
@@ -31,7 +32,7 @@ pub struct Heartbeat {
     pub writable: bool,
     /// The sender's report, if it is a primary.
     pub leading: Option<PrimaryReport>,
-    /// The latest format to which the sender lets the deployment switch.
+    /// The newest control format that the sender reads. A Raft leader of 93318ed2 waits for it in a new deployment.
     pub max_format: ControlFormat,
     /// The sender's time of day, Unix ms.
     pub unix_ms: Option<i64>,
@@ -42,16 +43,54 @@ pub struct Heartbeat {
     /// The sender's persistence and data.
     pub storage: Option<StorageReport>,
     /// The nodes that the sender misses.
-    #[doc(hidden)]
     pub contacts: ContactReport,
     /// The sender's place in its shard's queue for automatic snapshots; 0 if it has none.
-    #[doc(hidden)]
     pub snapshot_turn: u64,
+    /// The last epoch in which the sender has taken over as primary, and its position at that moment.
+    pub epoch_start: Option<(Epoch, ShardPosition)>,
+    /// The memory limit that holds on the sender, in bytes; 0 if it has none.
+    pub memory_limit: Option<u64>,
+    /// The number of databases up to the last one that has keys, if the sender is in sync.
+    pub used_databases: Option<usize>,
+    /// The sender's verdict on its own fitness.
+    pub verdict: Option<Verdict>,
+    /// The sender's own `cluster-auto-rebalance` and `cluster-allow-replica-migration`.
+    pub allowed_moves: Option<(bool, bool)>,
+}
+
+impl Heartbeat {
+    /// Returns a heartbeat that tells nothing but its sender.
+    #[must_use]
+    pub fn new(from: Process, announcement: Announcement) -> Heartbeat {
+        Heartbeat {
+            from,
+            seq: 0,
+            sent: Time(0),
+            announcement,
+            position: None,
+            stalled_for: TimeSpan(0),
+            writable: true,
+            leading: None,
+            max_format: ControlFormat::NEWEST,
+            unix_ms: None,
+            lost: None,
+            slow: Vec::new(),
+            storage: None,
+            contacts: ContactReport::default(),
+            snapshot_turn: 0,
+            epoch_start: None,
+            memory_limit: None,
+            used_databases: None,
+            verdict: None,
+            allowed_moves: None,
+        }
+    }
 }
 
 record!(Heartbeat {
     required: 1 from, 2 seq, 3 sent, 4 announcement, 5 position, 6 stalled_for, 7 writable, 8 leading;
-    optional: 9 max_format, 10 unix_ms, 11 lost, 12 slow, 13 storage, 14 contacts, 15 snapshot_turn
+    optional: 9 max_format, 10 unix_ms, 11 lost, 12 slow, 13 storage, 14 contacts, 15 snapshot_turn,
+        16 epoch_start, 17 memory_limit, 18 used_databases, 19 verdict, 20 allowed_moves
 });
 
 /// The part of a heartbeat that only a primary sends: its shard and epoch, replicas that have caught up or lag, and its
@@ -133,7 +172,7 @@ pub enum ControlMessage {
     /// To the nodes that are left of a deployment whose majority is gone for good: it goes on under this name, and begins at
     /// this address.
     Refounded(u128, String),
-    /// With each heartbeat of a restarted node, while a recovery can use it. Earlier versions log that they cannot read it.
+    /// With each heartbeat of a restarted node, while a recovery can use it.
     Stored(Process, StoredCopy),
     /// To the primary of this epoch: a script that holds up its handover is to be given up.
     Force(Epoch),

@@ -1,7 +1,5 @@
 //! The shares of slots, and the first primaries of a cluster.
 
-#[allow(deprecated)]
-pub use crate::compat::{newcomers, replica_for_orphan, transfers_from, use_spare};
 use crate::ids::{NodeId, ShardId};
 use crate::topology::Topology;
 use std::collections::{BTreeMap, BTreeSet};
@@ -155,14 +153,13 @@ pub(crate) fn shard_at_address(topology: &Topology, node: NodeId) -> Option<Shar
 }
 
 #[cfg(test)]
-#[allow(deprecated, reason = "the released functions still give their results")]
 mod tests {
     use super::*;
-    use crate::draining::DrainPlan;
     use crate::entry::{ShardChange, TopologyEntry};
     use crate::ids::{Epoch, Incarnation, Mandate, Process, SetVersion};
+    use crate::layout::{self, LayoutPlan, LayoutSettings, LayoutStep, MoveAim};
     use crate::rules::SafetyRules;
-    use crate::topology::Announcement;
+    use crate::topology::{Announcement, SHARDS, SlotAssignment};
 
     fn process(node: u64) -> Process {
         Process { node: NodeId(node), incarnation: Incarnation(1) }
@@ -194,6 +191,20 @@ mod tests {
         let entry =
             TopologyEntry::CreateShard { mandate: Mandate(0), shard, primary, replicas, slots: Vec::new() };
         topology.apply(&entry, SafetyRules::default()).unwrap();
+    }
+
+    /// Chooses a shard for each member that has none.
+    fn newcomers(topology: &Topology, is_live: impl Fn(NodeId) -> bool) -> Vec<(ShardId, NodeId)> {
+        let arrivals = Vec::from_iter(unplaced(topology).map(|node| (node, None)));
+        layout::place(topology, LayoutSettings::new(2, false, false), &arrivals, is_live)
+    }
+
+    /// Returns the spare that the plan moves next for a copy, and its shard.
+    fn next_spare(topology: &Topology, dead: u64) -> Option<(NodeId, ShardId)> {
+        let is_live = |node: NodeId| node.0 != dead && topology.shard_of(node).is_some();
+        let plan = LayoutPlan::new(&topology.clone().into(), LayoutSettings::new(2, true, true), is_live);
+        let LayoutStep::Move { node, to, aim: MoveAim::Copies } = *plan.steps().first()? else { return None };
+        plan.awaited().is_none().then_some((node, to))
     }
 
     /// Puts every replica into its in-sync set.
@@ -232,7 +243,7 @@ mod tests {
             topology.apply(&entry, SafetyRules::default()).unwrap();
         }
         let moves = |topology: &Topology, dead, barrier| {
-            replica_for_orphan(topology, |node| node != NodeId(dead), barrier)
+            layout::replica_for_orphan(&topology.clone().into(), &|node| node != NodeId(dead), barrier)
                 .map(|(node, id)| (node.0, id.0))
         };
         assert_eq!(moves(&topology, 0, 1), None, "none has ever had one");
@@ -307,20 +318,20 @@ mod tests {
                 TopologyEntry::Change { mandate: Mandate(0), shard: ShardId(shard), epoch: Epoch(1), change };
             topology.apply(&entry, SafetyRules::default()).unwrap();
         }
-        let chosen = |topology: &Topology, dead: u64| {
-            use_spare(topology, |node| node.0 != dead, 2, &DrainPlan::default())
-        };
-        assert_eq!(chosen(&topology, 4), None, "none is in sync");
+        topology.settings.insert(SHARDS.into(), "2".into());
+        topology.slots =
+            [0, 1].map(|slot| SlotAssignment { first: slot, last: slot, shard: ShardId(slot.into()) }).into();
+        assert_eq!(next_spare(&topology, 4), None, "none is in sync");
         sync_all(&mut topology);
-        assert_eq!(chosen(&topology, 0), None, "one is not enough for a shard");
-        assert_eq!(chosen(&topology, 4), Some((NodeId(5), ShardId(1))));
-        assert_eq!(chosen(&topology, 3), None, "the dead one was the spare");
+        assert_eq!(next_spare(&topology, 0), None, "one is not enough for a shard");
+        assert_eq!(next_spare(&topology, 4), Some((NodeId(5), ShardId(1))));
+        assert_eq!(next_spare(&topology, 3), None, "the dead one was the spare");
         let change = ShardChange::AddReplica(NodeId(6));
         let entry = TopologyEntry::Change { mandate: Mandate(0), shard: ShardId(1), epoch: Epoch(1), change };
         topology.apply(&entry, SafetyRules::default()).unwrap();
         sync_all(&mut topology);
         let mut moved = Vec::new();
-        while let Some((node, shard)) = chosen(&topology, 0) {
+        while let Some((node, shard)) = next_spare(&topology, 0) {
             moved.push((node.0, shard.0));
             let process = Process { node, incarnation: topology.members[&node].incarnation };
             topology.apply(&TopologyEntry::Resettle { process, shard }, SafetyRules::default()).unwrap();

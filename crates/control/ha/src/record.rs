@@ -19,46 +19,31 @@ pub(crate) fn decode_field<T: de::DeserializeOwned, E: de::Error>(
     found.map(|(_, bytes)| bincode::options().deserialize(bytes).map_err(E::custom)).transpose()
 }
 
-/// A struct that is written as a list of numbered fields.
-pub(crate) trait NumberedRecord: Sized {
-    fn to_fields<E: ser::Error>(&self) -> Result<NumberedFields, E>;
-
-    fn from_fields<E: de::Error>(fields: &NumberedFields) -> Result<Self, E>;
-}
-
-/// Implements `NumberedRecord` and serde's traits for a struct, all of whose fields must be listed. An optional field that is absent gets its
+/// Implements serde's traits for a struct, all of whose fields must be listed. An optional field that is absent gets its
 /// default. A number is never used again, and the type behind it never changes.
 macro_rules! record {
     ($name:ident { required: $($number:literal $field:ident),*; optional: $($later:literal $optional:ident),* }) => {
-        impl $crate::record::NumberedRecord for $name {
+        impl serde::Serialize for $name {
             #[deny(unreachable_patterns, reason = "two fields have the same number")]
-            fn to_fields<E: serde::ser::Error>(&self) -> Result<$crate::record::NumberedFields, E> {
+            fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
                 #[allow(clippy::manual_range_patterns, reason = "each number is to be checked")]
                 const _: bool = matches!(0, $(| $number)* $(| $later)*);
-                Ok(vec![
+                let fields: $crate::record::NumberedFields = vec![
                     $(($number, $crate::record::encode_field(&self.$field)?),)*
                     $(($later, $crate::record::encode_field(&self.$optional)?),)*
-                ])
-            }
-
-            fn from_fields<E: serde::de::Error>(fields: &$crate::record::NumberedFields) -> Result<$name, E> {
-                Ok($name {
-                    $($field: $crate::record::decode_field(fields, $number)?
-                        .ok_or_else(|| E::missing_field(stringify!($field)))?,)*
-                    $($optional: $crate::record::decode_field(fields, $later)?.unwrap_or_default(),)*
-                })
-            }
-        }
-
-        impl serde::Serialize for $name {
-            fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-                serde::Serialize::serialize(&$crate::record::NumberedRecord::to_fields(self)?, serializer)
+                ];
+                serde::Serialize::serialize(&fields, serializer)
             }
         }
 
         impl<'de> serde::Deserialize<'de> for $name {
             fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<$name, D::Error> {
-                $crate::record::NumberedRecord::from_fields(&serde::Deserialize::deserialize(deserializer)?)
+                let fields: $crate::record::NumberedFields = serde::Deserialize::deserialize(deserializer)?;
+                Ok($name {
+                    $($field: $crate::record::decode_field(&fields, $number)?
+                        .ok_or_else(|| <D::Error as serde::de::Error>::missing_field(stringify!($field)))?,)*
+                    $($optional: $crate::record::decode_field(&fields, $later)?.unwrap_or_default(),)*
+                })
             }
         }
     };

@@ -5,8 +5,6 @@
 //! for no other reason. Asking for a keeper no more concerns replies that are written later; the end of a tenure and another
 //! run of the log make void what waits. So no order of these calls frees a reply.
 
-#[allow(deprecated)]
-pub use crate::compat::Held;
 use crate::rules::{SafetyRule, SafetyRules};
 
 /// A party that must confirm a write before a reply may reveal it: the disk, the replicas or the lease granter.
@@ -286,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_released_may_leave_for_one_life_more() {
+    fn what_was_released_may_leave_one_life_more() {
         let mut ledger = ledger();
         ledger.ask(ReleaseSource::Copies, true);
         let (released, waits) = (ledger.held(4), ledger.held(5));

@@ -80,6 +80,8 @@ pub enum SafetyRule {
     AwaitCopies,
     /// Rule 6: a recovery waits for nobody if a restarted member has stored every acknowledged write.
     CompleteCopy,
+    /// Rule 6: a copy of an abandoned epoch counts only as far as it has the present history.
+    Ancestry,
     /// Rule 6: a full resync replaces the old data only when the new data are complete and stored.
     StoreFirst,
     /// Slots move only if both shards still have the primaries that copied them.
@@ -120,7 +122,7 @@ impl SafetyRule {
     ];
 
     /// Additional rules that the ten design rules depend on.
-    pub const MENDED: [SafetyRule; 12] = [
+    pub const MENDED: [SafetyRule; 13] = [
         SafetyRule::VoterPromise,
         SafetyRule::LateVoter,
         SafetyRule::TransferWait,
@@ -132,6 +134,7 @@ impl SafetyRule {
         SafetyRule::DiscardByEntry,
         SafetyRule::AwaitCopies,
         SafetyRule::CompleteCopy,
+        SafetyRule::Ancestry,
         SafetyRule::StoreFirst,
     ];
 

@@ -63,19 +63,17 @@ impl Topology {
 }
 
 /// The reason for a move, which decides on its entry.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MoveCause {
     /// An operator has asked for it, and nothing would move the slots back.
     Operator,
-    /// An operator has asked for it in a cluster that evens its slots out. Needs control format 3.
+    /// An operator has asked for it in a cluster that evens its slots out.
     Pinned,
     /// The cluster evens its slots out, or drains nodes. A shard should have this many copies.
     Automatic(usize),
 }
 
 /// A move with the entry that commits it.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MoveProposal {
     plan: SlotMove,
@@ -104,11 +102,9 @@ impl MoveProposal {
             }
             MoveCause::Automatic(wanted) => {
                 topology.check_target(plan.from.0, plan.to.0, wanted)?;
-                // In format 3 a higher number makes the check guess which shards end. The versions keep the check above true.
-                let copies = if topology.format < ControlFormat::V4 { 1 } else { wanted };
                 topology.entry_for(
                     AutomaticStep::MoveSlots(plan, topology.versions_of(&plan)),
-                    copies,
+                    wanted,
                     rules,
                 )?
             }

@@ -1,8 +1,6 @@
 //! The spread of copies and primaries over zones: whether it is good enough, and the next handover towards a better one. Copies are
 //! spread by `layout`, and votes by `membership`.
 
-#[allow(deprecated)]
-pub use crate::compat::replica_move;
 use crate::ids::{NodeId, ShardId};
 use crate::topology::{Shard, Topology};
 use std::collections::{BTreeMap, BTreeSet};

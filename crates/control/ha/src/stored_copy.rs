@@ -40,7 +40,6 @@ pub struct LostCopy {
 }
 
 /// The way in which a node's settings have it store its data.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PersistenceKind {
     /// No persistence.
@@ -52,7 +51,6 @@ pub enum PersistenceKind {
 }
 
 /// The data that a node has, as far as they matter for its place.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HeldData {
     /// No data.
@@ -64,7 +62,6 @@ pub enum HeldData {
 }
 
 /// The part of a heartbeat that says what a node stores and holds.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StorageReport {
     /// Its persistence.

@@ -26,14 +26,13 @@ pub const SHARDS: &str = "cluster-shards";
 pub struct ControlFormat(pub u8);
 
 impl ControlFormat {
-    /// The version in which every deployment begins.
+    /// The version of an empty log. Stored logs begin in it, so it never changes.
     pub const V1: ControlFormat = ControlFormat(1);
     /// The first version that checks automatic steps, and that knows which nodes count as copies.
-    #[doc(hidden)]
     pub const V3: ControlFormat = ControlFormat(3);
     /// The first version that has a typed field for each fact, and that stores the ancestry of epochs.
     pub(crate) const V4: ControlFormat = ControlFormat(4);
-    /// The latest version that this program reads.
+    /// The only version that this program writes and decides in. It reads all earlier ones.
     pub const NEWEST: ControlFormat = ControlFormat::V4;
 }
 
@@ -162,11 +161,11 @@ pub struct Topology {
     pub settings: BTreeMap<String, String>,
     /// ACL users, as `ACL SETUSER` rules.
     pub users: BTreeMap<String, String>,
-    /// The format that all members write.
+    /// The format whose rules apply the next entry.
     pub format: ControlFormat,
     /// The public keys with which nodes log in.
     pub keys: BTreeSet<(NodeId, [u8; 32])>,
-    /// The key that all members share, in a folder from before they had their own. It is removed once each has one.
+    /// The key that all members have shared before they had their own. It admits nobody, and the Raft leader removes it.
     pub shared_key: Option<String>,
     /// `cluster-announce-hostname` of each node that has one.
     pub hostnames: BTreeMap<NodeId, String>,
@@ -178,7 +177,7 @@ pub struct Topology {
     pub follow_repeated: Option<i64>,
     /// The members whose time of day is far from that of the majority.
     pub wrong_clocks: BTreeSet<NodeId>,
-    /// The users that come from the users file, each as its name and the digest of its rules, for nodes that have not read an earlier version of it.
+    /// In formats 2 and 3, the users that come from the users file, each as its name and the digest of its rules. They become `LoginFact`s.
     pub file_users: BTreeSet<String>,
     /// The least number of shards that the present drain keeps, because fewer would lack memory.
     pub kept_shards: u64,

@@ -4,6 +4,8 @@
 //! `second_repl_offset` name the next byte wanted, counted from 1; the functions that read and write those say so.
 //!
 //! Protocol: <https://redis.io/docs/latest/operate/oss_and_stack/management/replication/>
+//!
+//! This crate is private to Redoubt, and changes with any version. Programs use `redoubt-server`.
 
 mod acks;
 mod bulk;
@@ -29,14 +31,13 @@ pub use bulk::{Header, Payload, PayloadScan, header};
 pub use handshake::{AUTH, Handshake, ReplicaIdentity, ResumePoint, SyncError, SyncOutcome, error_text};
 pub use history::{BranchPoint, PsyncDecision, ReplId, ReplIdHistory};
 pub use member::{MemberIdentity, MemberMismatch, RESYNC};
-pub use node_command::{NodeCommand, NodeVerb, UnknownNodeCommand};
+pub use node_command::{NodeCommand, UnknownNodeCommand};
 pub use pace::{CatchUpStage, PacedReplica, WritePacer};
 pub use peer::{ReplconfAction, ReplconfError, ReplconfState};
 pub use recent::{NOT_DATA, RecentStream};
 pub use ring::{BacklogCursor, BacklogRing, Overrun};
 pub use window::SendWindow;
 
-#[doc(hidden)]
 pub use {
     commands::{StreamEffect, epoch_record, is_outcome_record, said_epoch, stream_commands},
     copy_state::{CopyEvent, CopyState},

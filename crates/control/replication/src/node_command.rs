@@ -3,9 +3,6 @@
 //! ```text
 //! REPLCONF redoubt <version> <verb> <argument>...
 //! ```
-//!
-//! Version 0 is written `REPLCONF redoubt-<verb> <argument>...`, with the same arguments. Nodes of ac13d391 send that while a
-//! member is silent.
 
 /// The word after REPLCONF.
 const OPTION: &str = "redoubt";
@@ -18,14 +15,9 @@ const VERSION: &str = "1";
 pub enum NodeCommand {
     /// A replica introduces itself: see [`MemberIdentity`](crate::Member).
     Member,
-    /// `<deployment>`: the connection carries commands that another node forwards.
-    Forward,
-    /// `<name>`: the following commands are those of a user whom the sender has authenticated.
-    User,
     /// `timeout|error`: CLIENT UNBLOCK for the forwarded command that is blocked.
     Unblock,
-    /// `<deployment>`: the connection carries messages that were published in another shard, or outside of a cluster those
-    /// for a witness.
+    /// `<deployment>`: the connection carries messages that were published in another shard.
     Messages,
     /// The connection carries slots that migrate: their keys, and the commands that change them.
     SlotStream,
@@ -40,9 +32,7 @@ pub enum NodeCommand {
     /// `<shard> <epoch> <slot>`: fails unless the receiver is the primary of that epoch, has the slot and is not handing it
     /// over.
     SlotsKept,
-    /// `<deployment>`: after the reply, the connection carries channels, each of which is a connection of the sender.
-    Channels,
-    /// `<deployment> [<node> [<kind> <name> <count>]...]`: the numbers of the sender's subscribers.
+    /// `<deployment> <node> [<kind> <name> <count>]...`: the numbers of the sender's subscribers.
     Subscribers,
     /// `<deployment> <subcommand> <argument>...`: CLIENT LIST, KILL or UNBLOCK for the receiver's own clients.
     /// `<deployment> FATAL <link> <number>`: a call of this forwarded session crashes or hangs the sender.
@@ -68,7 +58,7 @@ pub enum NodeCommand {
     /// `<deployment> <shard> <epoch> [<offset>]`: the receiver, a node of that shard in that epoch, is to have its log in its files up
     /// to there, or up to its present end. Answered with `stored`, `pending` or `volatile`, and the offset.
     Store,
-    /// `<deployment>`: after the reply, the connection is a link. Unlike channels, its sessions share its login.
+    /// `<deployment>`: after the reply, the connection is a link. Its sessions share its login.
     Link,
     /// `<deployment> <client> find|begin|end|all|keys [<key>...]`: invalidations for a client of the receiver. `find` is answered
     /// with the receiver's id or an empty string, and the others with 0 if the client has gone.
@@ -81,17 +71,9 @@ pub enum NodeCommand {
     ShownSlots,
     /// `<deployment> 2|3 <command> <argument>...`: answered with the receiver's part of a call that concerns all nodes, in that protocol.
     Part,
-    /// `<deployment> calls|messages|keys`: after the reply, the receiver sends its clients' calls, its shard's messages or its shard's
+    /// `<deployment> calls|primary-messages|witness-messages|keys`: after the reply, the receiver sends its clients' calls, its shard's messages or its shard's
     /// changed keys.
     Listen,
-}
-
-/// Any verb of that command. The released [`NodeCommand`] can gain no variant, so later verbs go here.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum NodeVerb {
-    /// A verb that commit f2bb01f8 knows.
-    Command(NodeCommand),
     /// `<deployment> <node>`: answered with 1 if the receiver has reported all its subscribers to that node, or has none, and with 0
     /// while it does so.
     HasReported,
@@ -101,12 +83,6 @@ pub enum NodeVerb {
     Removal,
     /// `<deployment> <first>-<last>,...`: answered with the part of the receiver's data that these slots have, from 0 to 1.
     Weight,
-}
-
-impl From<NodeCommand> for NodeVerb {
-    fn from(command: NodeCommand) -> NodeVerb {
-        NodeVerb::Command(command)
-    }
 }
 
 /// The right that the sender of a verb needs. A node has all of them.
@@ -120,41 +96,38 @@ enum VerbRight {
     Operator,
 }
 
-/// Each verb with its option in version 0, and the right that it needs.
-const VERBS: &[(NodeVerb, &str, VerbRight)] = &[
-    (NodeVerb::Command(NodeCommand::Member), "redoubt-member", VerbRight::Node),
-    (NodeVerb::Command(NodeCommand::Forward), "redoubt-relay", VerbRight::Node),
-    (NodeVerb::Command(NodeCommand::User), "redoubt-user", VerbRight::Node),
-    (NodeVerb::Command(NodeCommand::Unblock), "redoubt-unblock", VerbRight::Forwarder),
-    (NodeVerb::Command(NodeCommand::Messages), "redoubt-messages", VerbRight::Node),
-    (NodeVerb::Command(NodeCommand::SlotStream), "redoubt-slot-stream", VerbRight::Node),
-    (NodeVerb::Command(NodeCommand::SlotsEnd), "redoubt-slots-end", VerbRight::Node),
-    (NodeVerb::Command(NodeCommand::SlotsDigest), "redoubt-slots-digest", VerbRight::Node),
-    (NodeVerb::Command(NodeCommand::SlotsSeal), "redoubt-slots-seal", VerbRight::Node),
-    (NodeVerb::Command(NodeCommand::SlotsKept), "redoubt-slots-kept", VerbRight::Node),
-    (NodeVerb::Command(NodeCommand::Channels), "redoubt-channels", VerbRight::Node),
-    (NodeVerb::Command(NodeCommand::Subscribers), "redoubt-subscribers", VerbRight::Node),
-    (NodeVerb::Command(NodeCommand::Client), "redoubt-client", VerbRight::Node),
-    (NodeVerb::Command(NodeCommand::InEffect), "redoubt-in-effect", VerbRight::Node),
-    (NodeVerb::Command(NodeCommand::KeyUse), "redoubt-key-use", VerbRight::Node),
-    (NodeVerb::Command(NodeCommand::SentinelPort), "redoubt-sentinel-port", VerbRight::Node),
-    (NodeVerb::Command(NodeCommand::Rewind), "redoubt-rewind", VerbRight::Node),
-    (NodeVerb::Command(NodeCommand::Compare), "redoubt-compare", VerbRight::Node),
-    (NodeVerb::Command(NodeCommand::Verify), "redoubt-verify", VerbRight::Operator),
-    (NodeVerb::Command(NodeCommand::Room), "redoubt-room", VerbRight::Node),
-    (NodeVerb::Command(NodeCommand::Workload), "redoubt-workload", VerbRight::Node),
-    (NodeVerb::Command(NodeCommand::Store), "redoubt-store", VerbRight::Node),
-    (NodeVerb::Command(NodeCommand::Link), "redoubt-link", VerbRight::Node),
-    (NodeVerb::Command(NodeCommand::Redirect), "redoubt-redirect", VerbRight::Node),
-    (NodeVerb::Command(NodeCommand::Gap), "redoubt-gap", VerbRight::Node),
-    (NodeVerb::Command(NodeCommand::Outcomes), "redoubt-outcomes", VerbRight::Forwarder),
-    (NodeVerb::Command(NodeCommand::ShownSlots), "redoubt-shown-slots", VerbRight::Forwarder),
-    (NodeVerb::Command(NodeCommand::Part), "redoubt-part", VerbRight::Node),
-    (NodeVerb::Command(NodeCommand::Listen), "redoubt-listen", VerbRight::Node),
-    (NodeVerb::HasReported, "redoubt-has-reported", VerbRight::Node),
-    (NodeVerb::Committed, "redoubt-committed", VerbRight::Node),
-    (NodeVerb::Removal, "redoubt-removal", VerbRight::Operator),
-    (NodeVerb::Weight, "redoubt-weight", VerbRight::Node),
+/// Each verb with its name, and the right that it needs.
+const VERBS: &[(NodeCommand, &str, VerbRight)] = &[
+    (NodeCommand::Member, "member", VerbRight::Node),
+    (NodeCommand::Unblock, "unblock", VerbRight::Forwarder),
+    (NodeCommand::Messages, "messages", VerbRight::Node),
+    (NodeCommand::SlotStream, "slot-stream", VerbRight::Node),
+    (NodeCommand::SlotsEnd, "slots-end", VerbRight::Node),
+    (NodeCommand::SlotsDigest, "slots-digest", VerbRight::Node),
+    (NodeCommand::SlotsSeal, "slots-seal", VerbRight::Node),
+    (NodeCommand::SlotsKept, "slots-kept", VerbRight::Node),
+    (NodeCommand::Subscribers, "subscribers", VerbRight::Node),
+    (NodeCommand::Client, "client", VerbRight::Node),
+    (NodeCommand::InEffect, "in-effect", VerbRight::Node),
+    (NodeCommand::KeyUse, "key-use", VerbRight::Node),
+    (NodeCommand::SentinelPort, "sentinel-port", VerbRight::Node),
+    (NodeCommand::Rewind, "rewind", VerbRight::Node),
+    (NodeCommand::Compare, "compare", VerbRight::Node),
+    (NodeCommand::Verify, "verify", VerbRight::Operator),
+    (NodeCommand::Room, "room", VerbRight::Node),
+    (NodeCommand::Workload, "workload", VerbRight::Node),
+    (NodeCommand::Store, "store", VerbRight::Node),
+    (NodeCommand::Link, "link", VerbRight::Node),
+    (NodeCommand::Redirect, "redirect", VerbRight::Node),
+    (NodeCommand::Gap, "gap", VerbRight::Node),
+    (NodeCommand::Outcomes, "outcomes", VerbRight::Forwarder),
+    (NodeCommand::ShownSlots, "shown-slots", VerbRight::Forwarder),
+    (NodeCommand::Part, "part", VerbRight::Node),
+    (NodeCommand::Listen, "listen", VerbRight::Node),
+    (NodeCommand::HasReported, "has-reported", VerbRight::Node),
+    (NodeCommand::Committed, "committed", VerbRight::Node),
+    (NodeCommand::Removal, "removal", VerbRight::Operator),
+    (NodeCommand::Weight, "weight", VerbRight::Node),
 ];
 
 /// Error for a command between nodes whose version or verb this program does not know.
@@ -162,11 +135,15 @@ const VERBS: &[(NodeVerb, &str, VerbRight)] = &[
 #[error("ERR unknown version or verb of REPLCONF {OPTION}: this node speaks version {VERSION}")]
 pub struct UnknownNodeCommand;
 
-fn verb_of(option: &str) -> &[u8] {
-    &option.as_bytes()[OPTION.len() + 1..]
-}
+impl NodeCommand {
+    /// The version that this program sends.
+    pub const VERSION: &str = VERSION;
 
-impl NodeVerb {
+    /// Returns the name of every verb.
+    pub fn names() -> impl Iterator<Item = &'static str> {
+        VERBS.iter().map(|(_, name, _)| *name)
+    }
+
     fn row(self) -> (&'static str, VerbRight) {
         let (_, option, right) = VERBS.iter().find(|(verb, ..)| *verb == self).expect("each verb has a row");
         (option, *right)
@@ -185,7 +162,7 @@ impl NodeVerb {
 
     /// Returns the whole request.
     pub fn request<'a>(self, arguments: &[&'a [u8]]) -> Vec<&'a [u8]> {
-        [&[b"REPLCONF", OPTION.as_bytes(), VERSION.as_bytes(), verb_of(self.row().0)], arguments].concat()
+        [&[b"REPLCONF", OPTION.as_bytes(), VERSION.as_bytes(), self.row().0.as_bytes()], arguments].concat()
     }
 
     /// Reads the words that follow REPLCONF. Returns the verb and the index of its first argument, or nothing for an
@@ -193,58 +170,13 @@ impl NodeVerb {
     ///
     /// # Errors
     /// When the version or the verb is unknown.
-    pub fn parse(words: &[&[u8]]) -> Result<Option<(NodeVerb, usize)>, UnknownNodeCommand> {
+    pub fn parse(words: &[&[u8]]) -> Result<Option<(NodeCommand, usize)>, UnknownNodeCommand> {
         let is = |at: usize, name: &[u8]| words.get(at).is_some_and(|word| word.eq_ignore_ascii_case(name));
         if !is(0, OPTION.as_bytes()) {
-            return Ok(VERBS
-                .iter()
-                .find(|(_, option, _)| is(0, option.as_bytes()))
-                .map(|(verb, ..)| (*verb, 1)));
+            return Ok(None);
         }
-        let found = VERBS.iter().find(|(_, option, _)| is(1, VERSION.as_bytes()) && is(2, verb_of(option)));
+        let found = VERBS.iter().find(|(_, option, _)| is(1, VERSION.as_bytes()) && is(2, option.as_bytes()));
         found.map(|(verb, ..)| Some((*verb, 3))).ok_or(UnknownNodeCommand)
-    }
-
-    /// Returns the verb as a [`NodeCommand`], unless it is a later one.
-    #[must_use]
-    pub fn command(self) -> Option<NodeCommand> {
-        if let NodeVerb::Command(command) = self { Some(command) } else { None }
-    }
-}
-
-impl NodeCommand {
-    /// The version that this program sends.
-    pub const VERSION: &str = VERSION;
-
-    /// Returns the name of every verb in version 0, from which the other versions' names follow.
-    pub fn options() -> impl Iterator<Item = &'static str> {
-        VERBS.iter().map(|(_, option, _)| *option)
-    }
-
-    /// As [`NodeVerb::is_open_to_user`].
-    #[doc(hidden)]
-    #[must_use]
-    pub fn is_open_to_user(self, arguments: &[&[u8]], is_forwarded: bool) -> bool {
-        NodeVerb::from(self).is_open_to_user(arguments, is_forwarded)
-    }
-
-    /// Returns the whole request.
-    pub fn request<'a>(self, arguments: &[&'a [u8]]) -> Vec<&'a [u8]> {
-        NodeVerb::from(self).request(arguments)
-    }
-
-    /// Returns the whole request in version 0, for a receiver that compares bytes.
-    pub fn request_v0<'a>(self, arguments: &[&'a [u8]]) -> Vec<&'a [u8]> {
-        [&[b"REPLCONF", NodeVerb::from(self).row().0.as_bytes()], arguments].concat()
-    }
-
-    /// As [`NodeVerb::parse`].
-    ///
-    /// # Errors
-    /// Also for a verb that is no `NodeCommand`.
-    pub fn parse(words: &[&[u8]]) -> Result<Option<(NodeCommand, usize)>, UnknownNodeCommand> {
-        let known = |(verb, first): (NodeVerb, usize)| Ok((verb.command().ok_or(UnknownNodeCommand)?, first));
-        NodeVerb::parse(words)?.map(known).transpose()
     }
 }
 
@@ -253,21 +185,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_versions_are_read_as_they_are_written() {
-        assert_eq!(NodeCommand::User.request(&[b"app"]).join(&b' '), b"REPLCONF redoubt 1 user app");
-        for &(verb, option, _) in VERBS {
-            for words in [vec![option.as_bytes(), b"x"], verb.request(&[b"x"]).split_off(1)] {
-                assert_eq!(NodeVerb::parse(&words), Ok(Some((verb, words.len() - 1))));
-            }
+    fn each_verb_is_read_as_it_is_written() {
+        assert_eq!(
+            NodeCommand::Unblock.request(&[b"error"]).join(&b' '),
+            b"REPLCONF redoubt 1 unblock error"
+        );
+        for &(verb, ..) in VERBS {
+            assert_eq!(NodeCommand::parse(&verb.request(&[b"x"])[1..]), Ok(Some((verb, 3))));
         }
     }
 
     #[test]
     fn later_versions_are_refused() {
         let parse = |line: &str| NodeCommand::parse(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>());
-        for line in ["redoubt", "redoubt 1", "redoubt 2 user app", "redoubt 1 other"] {
+        for line in ["redoubt", "redoubt 1", "redoubt 2 link app", "redoubt 1 other"] {
             assert_eq!(parse(line), Err(UnknownNodeCommand), "{line}");
         }
-        assert_eq!(parse("ack 1"), Ok(None));
+        assert_eq!([parse("ack 1"), parse("redoubt-link app")], [Ok(None); 2]);
     }
 }

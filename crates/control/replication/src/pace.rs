@@ -66,14 +66,10 @@ impl WritePacer {
     ///
     /// A replica in a full sync may lag by more, in proportion to the data it has received. Writes then run at half the
     /// speed at which it takes them, until it has caught up.
-    pub fn ceiling(&mut self, now_ms: u64, end: u64, limit: u64, followers: &[PacedReplica]) -> Option<u64> {
-        self.ceiling_without(now_ms, end, limit, followers, &[])
-    }
-
-    /// Like `ceiling`, but writes do not wait for the `exempt` replicas, which count as stopped. Their progress is still watched. So if
+    ///
+    /// Writes do not wait for the `exempt` replicas, which count as stopped. Their progress is still watched. So if
     /// one that stands still loses its exemption, it does not hold up the writes while this finds that out again.
-    #[doc(hidden)]
-    pub fn ceiling_without(
+    pub fn ceiling(
         &mut self,
         now_ms: u64,
         end: u64,
@@ -173,7 +169,7 @@ mod tests {
             let stage =
                 if copied < data { CatchUpStage::Copies(copied, data) } else { CatchUpStage::CatchesUp };
             let ceiling =
-                pace.ceiling(look * 50, end, LIMIT, &[PacedReplica { id: 1, place, sent: look, stage }]);
+                pace.ceiling(look * 50, end, LIMIT, &[PacedReplica { id: 1, place, sent: look, stage }], &[]);
             if ceiling.is_none() {
                 return (look, most, longest);
             }
@@ -193,9 +189,9 @@ mod tests {
     fn a_replica_that_stood_still_while_it_was_exempt_holds_up_nothing_afterwards() {
         let (mut pacer, limit) = (WritePacer::default(), 10 << 20);
         let stuck = [PacedReplica { id: 1, place: 0, sent: 0, stage: CatchUpStage::CatchesUp }];
-        assert_eq!(pacer.ceiling_without(0, 2 * limit, limit, &[], &stuck), None);
+        assert_eq!(pacer.ceiling(0, 2 * limit, limit, &[], &stuck), None);
         assert!(pacer.has_stopped(0, 1));
-        assert_eq!(pacer.ceiling(2000, 3 * limit, limit, &stuck), None);
+        assert_eq!(pacer.ceiling(2000, 3 * limit, limit, &stuck, &[]), None);
     }
 
     /// A long read has filled the replica's buffer. Slower writes would not help it to catch up.
@@ -203,12 +199,12 @@ mod tests {
     fn a_replica_that_leaves_the_set_and_stands_still_does_not_slow_the_writes() {
         let mut pacer = WritePacer::default();
         let replica = |place, stage| [PacedReplica { id: 1, place, sent: 0, stage }];
-        pacer.ceiling(0, LIMIT / 2, LIMIT, &replica(0, CatchUpStage::InSync));
+        pacer.ceiling(0, LIMIT / 2, LIMIT, &replica(0, CatchUpStage::InSync), &[]);
         for now_ms in (50..=1000).step_by(50) {
-            let ceiling = pacer.ceiling(now_ms, LIMIT / 2, LIMIT, &replica(0, CatchUpStage::CatchesUp));
+            let ceiling = pacer.ceiling(now_ms, LIMIT / 2, LIMIT, &replica(0, CatchUpStage::CatchesUp), &[]);
             assert_eq!(ceiling, Some(LIMIT), "after {now_ms} ms");
         }
-        let ceiling = pacer.ceiling(1050, LIMIT / 2, LIMIT, &replica(1 << 20, CatchUpStage::CatchesUp));
+        let ceiling = pacer.ceiling(1050, LIMIT / 2, LIMIT, &replica(1 << 20, CatchUpStage::CatchesUp), &[]);
         assert!(ceiling.is_some_and(|ceiling| ceiling < LIMIT / 2 + (1 << 20)), "its progress does");
     }
 
@@ -232,7 +228,7 @@ mod tests {
         let (mut pace, mut end, mut place) = (WritePacer::default(), 2 * LIMIT, 0);
         for look in 0..500 {
             let replica = PacedReplica { id: 1, place, sent: look, stage: CatchUpStage::CatchesUp };
-            if pace.ceiling(look * 50, end, LIMIT, &[replica]).is_none_or(|ceiling| end <= ceiling) {
+            if pace.ceiling(look * 50, end, LIMIT, &[replica], &[]).is_none_or(|ceiling| end <= ceiling) {
                 end += 32 << 20;
             }
             place += 1 << 20;
@@ -246,7 +242,7 @@ mod tests {
         let (mut pace, mut end) = (WritePacer::default(), 0);
         for look in 0..6000 {
             let replica = PacedReplica { id: 1, place: 0, sent: look / 4, stage: CatchUpStage::Loads };
-            let ceiling = pace.ceiling(look * 50, end, LIMIT, &[replica]).expect("a ceiling");
+            let ceiling = pace.ceiling(look * 50, end, LIMIT, &[replica], &[]).expect("a ceiling");
             assert!(end < ceiling && ceiling <= LIMIT, "{ceiling} after {end}");
             end = ceiling;
         }
@@ -257,13 +253,13 @@ mod tests {
         for stage in [CatchUpStage::InSync, CatchUpStage::CatchesUp, CatchUpStage::Copies(1, 9)] {
             let mut pace = WritePacer::default();
             let mut hung = PacedReplica { id: 1, place: 0, sent: 0, stage };
-            assert!(pace.ceiling(0, LIMIT, LIMIT, &[hung]).is_some_and(|most| most <= LIMIT));
-            assert!(pace.ceiling(1000, LIMIT, LIMIT, &[hung]).is_some());
-            assert_eq!(pace.ceiling(1001, LIMIT - 1, LIMIT, &[hung]), Some(LIMIT));
-            assert_eq!(pace.ceiling(1051, LIMIT, LIMIT, &[hung]), None);
+            assert!(pace.ceiling(0, LIMIT, LIMIT, &[hung], &[]).is_some_and(|most| most <= LIMIT));
+            assert!(pace.ceiling(1000, LIMIT, LIMIT, &[hung], &[]).is_some());
+            assert_eq!(pace.ceiling(1001, LIMIT - 1, LIMIT, &[hung], &[]), Some(LIMIT));
+            assert_eq!(pace.ceiling(1051, LIMIT, LIMIT, &[hung], &[]), None);
             hung.place = 5;
-            assert!(pace.ceiling(1101, LIMIT, LIMIT, &[hung]).is_some());
-            assert_eq!(pace.ceiling(1151, LIMIT, LIMIT, &[]), None);
+            assert!(pace.ceiling(1101, LIMIT, LIMIT, &[hung], &[]).is_some());
+            assert_eq!(pace.ceiling(1151, LIMIT, LIMIT, &[], &[]), None);
         }
     }
 }

@@ -29,7 +29,6 @@ pub struct ReplconfState {
     /// The history of a member that can be rewound.
     pub history: Vec<BranchPoint>,
     /// The position from which a member asks to resume or to be rewound.
-    #[doc(hidden)]
     pub position: Option<StreamPosition>,
 }
 
@@ -216,9 +215,9 @@ mod tests {
         assert_eq!(ask(&mut peer, "rdb-filter-only functions"), Ok(ReplconfAction::Ok));
         assert!(peer.functions_only);
         let member = MemberIdentity { cluster: 255, shard: 0, epoch: 7, node: 2, incarnation: 3 };
-        assert_eq!(ask(&mut peer, "Redoubt-Member ff 0 7 2 3"), Ok(ReplconfAction::Member(member)));
+        assert_eq!(ask(&mut peer, "Redoubt 1 Member ff 0 7 2 3"), Ok(ReplconfAction::Member(member)));
         assert_eq!(peer.member, None, "it has to be accepted first");
-        assert_eq!(ask(&mut peer, "redoubt-member ff 0 7 2 x"), Err("ERR syntax error".into()));
+        assert_eq!(ask(&mut peer, "redoubt 1 member ff 0 7 2 x"), Err("ERR syntax error".into()));
     }
 
     #[test]

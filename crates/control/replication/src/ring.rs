@@ -127,7 +127,6 @@ impl BacklogRing {
     }
 
     /// Appends to the stream without a copy. The bytes become one block.
-    #[doc(hidden)]
     pub fn append_shared(&mut self, bytes: Bytes) {
         if !self.last.is_empty() {
             self.blocks.push_back((Bytes::copy_from_slice(&self.last), self.end));
@@ -140,7 +139,6 @@ impl BacklogRing {
     }
 
     /// Replaces what `append_shared` has added by copies.
-    #[doc(hidden)]
     pub fn unshare(&mut self) {
         if self.shared_end > self.first {
             let (blocks, last) = (std::mem::take(&mut self.blocks), std::mem::take(&mut self.last));

@@ -136,7 +136,6 @@ impl PositionTrace {
     }
 
     /// Keeps no more than so many of the last bytes of the stream.
-    #[doc(hidden)]
     pub fn keep_at_most(&mut self, bytes: usize) {
         self.recent.keep_at_most(bytes);
     }

@@ -6,6 +6,8 @@
 //! - [`DenialLog`]: what ACL LOG tells.
 //!
 //! Rules: <https://redis.io/docs/latest/operate/oss_and_stack/management/security/acl/>
+//!
+//! This crate is private to Redoubt, and changes with any version. Programs use `redoubt-server`.
 
 mod databases;
 mod denial;

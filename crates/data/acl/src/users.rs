@@ -128,14 +128,12 @@ impl Users {
 }
 
 /// Returns the lines of a text, ended as on Unix, Windows or old Macs.
-#[doc(hidden)]
 pub fn text_lines(text: &str) -> impl Iterator<Item = &str> {
     // Files that went through two conversions have several CR before an LF: that is one end still.
     text.lines().flat_map(|line| line.trim_end_matches('\r').split('\r'))
 }
 
 /// Returns the words of a line of an `aclfile`. As in Redis, quotes are ordinary characters there.
-#[doc(hidden)]
 #[must_use]
 pub fn split_at_blanks(line: &str) -> Option<Vec<String>> {
     Some(line.split_ascii_whitespace().map(str::to_owned).collect())
@@ -145,7 +143,6 @@ pub fn split_at_blanks(line: &str) -> Option<Vec<String>> {
 ///
 /// # Errors
 /// All lines that make no sense.
-#[doc(hidden)]
 pub fn parse_users(
     text: &str,
     split: fn(&str) -> Option<Vec<String>>,

@@ -20,14 +20,12 @@ fn size(name: &[u8], fields: &[Box<[u8]>]) -> usize {
 
 impl Fieldsets {
     /// True for the subcommands of HIMPORT that change a connection's fieldsets, and no key. It takes their full names.
-    #[doc(hidden)]
     pub fn are_changed_by(command: &str) -> bool {
         matches!(command, "himport|prepare" | "himport|discard" | "himport|discardall")
     }
 
     /// Stores the field names of a fieldset, replacing any of that name. Returns false, and changes nothing, if the
     /// connection's memory limit for fieldsets would be exceeded.
-    #[doc(hidden)]
     pub fn add(&mut self, name: &[u8], fields: Vec<Box<[u8]>>) -> bool {
         let before = self.sets.get(name).map_or(0, |fields| size(name, fields));
         let bytes = self.bytes - before + size(name, &fields);

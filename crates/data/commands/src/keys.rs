@@ -17,7 +17,7 @@ pub struct KeyAt {
 }
 
 /// The positions and access flags of the keys of one call, in the order the row declares them.
-pub type KeyList = SmallVec<[KeyAt; 4]>;
+pub type KeyList = SmallVec<KeyAt, 4>;
 
 /// Error: the arguments contradict the row's key specs (a key count that is no number or exceeds the words).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,4 +1,6 @@
 //! The command table and the data-command handlers: pure functions over a store transaction.
+//!
+//! This crate is private to Redoubt, and changes with any version. Programs use `redoubt-server`.
 
 pub mod args;
 mod budget;

@@ -47,12 +47,6 @@ pub enum ServerOp {
     Time,
 }
 
-impl ServerOp {
-    /// The operation of each command that the server finds by its name. These enums are released and can gain no variant, so new
-    /// commands share the variant of one that does nothing.
-    pub const BY_NAME: ServerOp = ServerOp::Module(ModuleOp::Unload);
-}
-
 /// Subcommands of ACL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "each variant is the subcommand of ACL of the same name")]

@@ -129,13 +129,11 @@ pub struct Command {
 
 impl Command {
     /// Returns the value of a tip of the row, such as `all_shards` for `request_policy`.
-    #[doc(hidden)]
     pub fn tip(&self, name: &str) -> Option<&'static str> {
         self.spec.tips.iter().find_map(|tip| tip.strip_prefix(name)?.strip_prefix(':'))
     }
 
     /// True for a command without keys on the data of all shards, whose handler sees only those of its own.
-    #[doc(hidden)]
     pub fn concerns_all_shards(&self) -> bool {
         self.spec.keys.is_empty()
             && self.needs.intersects(Needs::DATA)
@@ -144,7 +142,6 @@ impl Command {
     }
 
     /// Returns the slot at which a scan over keys goes on; `None` for other commands.
-    #[doc(hidden)]
     pub fn scanned_slot(&self, args: &Args<'_>) -> Option<u16> {
         (self.concerns_all_shards() && self.tip("request_policy") == Some("special")).then(|| {
             let cursor = args.words().get(1 + usize::from(self.parent.is_some()));
@@ -412,7 +409,6 @@ impl Index {
     ///
     /// # Errors
     /// When the audience sees none of that name.
-    #[doc(hidden)]
     pub fn subcommand(
         &self,
         container: &'static Command,

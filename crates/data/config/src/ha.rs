@@ -43,8 +43,8 @@ pub struct HaValues {
     pub drain_delay: Duration,
     /// Time for which clients may have the former address of a node that has restarted.
     pub dns_cache: Duration,
-    /// `ha-control-format`.
-    pub control_format: u8,
+    /// `ha-follow-users`.
+    pub follows_users: bool,
     /// `ha-identity`.
     pub identity: String,
     /// `ha-fork`.
@@ -100,7 +100,7 @@ impl Config {
             script_timeout: self.script_timeout(),
             verify_interval: Duration::from_secs(self.number("ha-verify-interval")),
             backlog_max: self.bytes("ha-backlog-max") as u64,
-            control_format: self.number("ha-control-format"),
+            follows_users: self.flag("ha-follow-users"),
             drain_timeout: Duration::from_millis(self.number("ha-drain-timeout")),
             timing: self.timing(),
             is_witness: self.flag("ha-witness"),

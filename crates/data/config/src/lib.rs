@@ -2,12 +2,12 @@
 //!
 //! `Config` is plain data: reading a file and CONFIG SET change it, `Config::values` copies out what the engine reads,
 //! typed. Acting on a change is the server's part: `set` answers with what changed, `undo` takes it back.
+//!
+//! This crate is private to Redoubt, and changes with any version. Programs use `redoubt-server`.
 
 mod cluster;
-mod compat;
 mod docs;
 mod file;
-mod further;
 mod ha;
 mod http;
 mod machine;
@@ -26,11 +26,8 @@ mod file_test;
 mod tests;
 
 pub use cluster::{ClusterValues, EndpointType};
-#[allow(deprecated)]
-pub use compat::Kind;
 pub use docs::docs_table;
 pub use file::{FileError, LoadError, Place, Reader, Rename};
-pub use further::FurtherValues;
 pub use ha::{HaValues, Routing, host_and_port, join_host_port};
 pub use http::HttpValues;
 pub use machine::memory as available_memory;

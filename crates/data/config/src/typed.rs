@@ -110,6 +110,7 @@ impl SnapshotValues {
     reason = "the fields have the names of the settings; docs/config.md says what each means"
 )]
 pub struct Values {
+    pub busy_reply_threshold: Duration,
     pub bind: Vec<String>,
     pub port: u16,
     pub unixsocket: Option<PathBuf>,
@@ -324,6 +325,7 @@ impl Config {
     #[doc(hidden)]
     pub fn values(&self) -> Values {
         Values {
+            busy_reply_threshold: Duration::from_millis(self.number("busy-reply-threshold")),
             bind: self.words("bind"),
             port: self.number("port"),
             unixsocket: self.path("unixsocket"),

@@ -89,19 +89,6 @@ impl Config {
         })
     }
 
-    /// Reads `aclfile`. The default user stays as he is if the file does not name him.
-    ///
-    /// # Errors
-    /// Everything that is wrong with the file.
-    #[doc(hidden)]
-    pub fn read_acl_file(&self, present: &Users) -> Result<Users, String> {
-        self.acl_file().ok_or("there is no aclfile")?;
-        let mut users = Users::new("");
-        users.set(User::clone(present.default_user()));
-        self.listed_users()?.into_iter().for_each(|user| users.set(user));
-        Ok(users)
-    }
-
     /// Parses a file that has only `user` lines, written as in a configuration file.
     ///
     /// # Errors

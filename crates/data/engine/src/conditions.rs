@@ -11,7 +11,6 @@ use std::sync::atomic::Ordering::Relaxed;
 
 /// The reason why a write does not run.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct WriteObstacle {
     /// The name of the condition in `Situation`, in lower case.
     pub cause: String,
@@ -38,7 +37,6 @@ impl Core {
     }
 
     /// Returns the reason why this server would not run a SET now.
-    #[doc(hidden)]
     pub fn write_obstacle(&self, values: &Values) -> Option<WriteObstacle> {
         let (cause, verdict) = judge(self.admission_conditions(values))?;
         let error = match verdict {

@@ -13,13 +13,14 @@
 //! - [`admission`] decides if a call may run now.
 //! - [`data`], [`scripting`] and [`pool`] have what calls work with, and [`monitoring`] only watches them.
 //! - [`client`] is a connection as other threads see it, with its output.
+//!
+//! This crate is private to Redoubt, and changes with any version. Programs use `redoubt-server`.
 
 pub mod admission;
 pub mod apply;
 pub mod background;
 pub mod client;
 pub mod commit;
-mod compat;
 mod conditions;
 pub mod core;
 pub mod data;

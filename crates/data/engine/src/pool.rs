@@ -38,7 +38,6 @@ pub struct CallPool {
 }
 
 /// A call's place in the pool's queue, which it leaves when this is dropped.
-#[doc(hidden)]
 pub struct PoolTicket {
     pool: Arc<CallPool>,
     id: u64,
@@ -135,7 +134,6 @@ impl CallPool {
 
     /// False if no call has to queue up, whatever its partitions are.
     #[inline]
-    #[doc(hidden)]
     pub fn has_claims(&self) -> bool {
         self.has_claims.load(Relaxed)
     }

@@ -18,7 +18,6 @@ pub const REDOUBT_VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// Returns 16 hexadecimal digits that differ between builds of the running program, or `unknown` if its file cannot be read.
 /// A commit would not do: a build may have uncommitted changes, or no repository.
-#[doc(hidden)]
 pub fn build_id() -> &'static str {
     static ID: LazyLock<String> = LazyLock::new(|| {
         // The link leads to the running program even after an upgrade has replaced its file.

@@ -1,8 +1,9 @@
 //! The file formats of Redis, over `std::io`: no files, no clock, no locks. Values go in and out through the public API
 //! of the store.
+//!
+//! This crate is private to Redoubt, and changes with any version. Programs use `redoubt-server`.
 
 pub mod aof;
-mod compat;
 pub mod disk;
 mod lzf;
 mod part_cursor;

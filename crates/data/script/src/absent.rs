@@ -28,7 +28,6 @@ impl NoEngine {
         match *self {}
     }
 
-    #[doc(hidden)]
     pub fn abort(&mut self) {
         match *self {}
     }

@@ -18,12 +18,12 @@ fn check_size(state: &ScriptState, values: &MultiValue) -> Result<(), RaisedErro
 }
 
 /// Converts the Lua arguments of `redis.call` to the words of a command, which are stored in `text`.
-fn words<'t>(values: &MultiValue, text: &'t mut Vec<u8>) -> Result<SmallVec<[&'t [u8]; 8]>, RaisedError> {
+fn words<'t>(values: &MultiValue, text: &'t mut Vec<u8>) -> Result<SmallVec<&'t [u8], 8>, RaisedError> {
     if values.is_empty() {
         return Err(RaisedError::general("Please specify at least one argument for this redis lib call"));
     }
     text.clear();
-    let mut ends = SmallVec::<[usize; 8]>::new();
+    let mut ends = SmallVec::<usize, 8>::new();
     for value in values {
         match value {
             Value::String(word) => text.extend_from_slice(&word.as_bytes()),

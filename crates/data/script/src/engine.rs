@@ -278,7 +278,6 @@ impl Engine {
     }
 
     /// Aborts a suspended script by an error of Lua, because no panic may unwind its frames in C.
-    #[doc(hidden)]
     pub fn abort(&mut self) {
         if self.stack.has_begun() {
             self.state.ended.set(Some(AbortReason::Killed));

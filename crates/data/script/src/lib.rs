@@ -1,5 +1,7 @@
 //! Lua scripts as Redis runs them: the sandbox and what a script finds in it, the conversion of replies in both directions,
 //! and the texts of errors. The server hands in what runs commands (`ScriptHost`).
+//!
+//! This crate is private to Redoubt, and changes with any version. Programs use `redoubt-server`.
 
 #![cfg_attr(not(feature = "lua"), allow(dead_code, reason = "only the interpreter uses it"))]
 

@@ -130,7 +130,6 @@ impl<J> CallQueue<J> {
     }
 
     /// Returns the ids of the calls that hold their partitions, and have had their permit since before `tick`.
-    #[doc(hidden)]
     pub fn holders_before(&self, tick: u64) -> impl Iterator<Item = u64> {
         self.admitted_before(tick).filter(|call| call.kind == CallKind::Holder).map(|call| call.id)
     }

@@ -137,7 +137,7 @@ impl Txn<'_> {
 
     /// Returns the databases that have keys in the held partitions, in ascending order.
     pub fn databases(&self) -> impl Iterator<Item = usize> + use<> {
-        let mut databases = SmallVec::<[usize; 16]>::new();
+        let mut databases = SmallVec::<usize, 16>::new();
         self.held().iter().for_each(|partition| self.space.databases_in(partition, |db| databases.push(db)));
         databases.sort_unstable();
         databases.dedup();

@@ -18,13 +18,12 @@ pub struct Effects {
     /// The first command, if it is long enough to be shared instead of copied.
     shared: Option<Bytes>,
     /// Database of each command and where it ends in `frames`; 0 for the shared one.
-    commands: SmallVec<[(usize, usize); 4]>,
+    commands: SmallVec<(usize, usize), 4>,
     frames: Vec<u8>,
 }
 
 impl Effects {
     /// Lengths of the commands that the readers of the log share. A longer one would outlast its key in a small backlog.
-    #[doc(hidden)]
     pub const SHARED_BYTES: RangeInclusive<usize> = EMBED_BYTES_MAX..=1 << 20;
 
     /// True if effects are recorded.
@@ -103,7 +102,6 @@ impl Effects {
     }
 
     /// Returns the frame of the first command, if it can be shared.
-    #[doc(hidden)]
     #[inline]
     pub fn shared(&self) -> Option<&Bytes> {
         self.shared.as_ref()

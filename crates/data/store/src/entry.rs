@@ -103,7 +103,6 @@ impl<'a> Str<'a> {
     }
 
     /// True if the string is too long to be stored inside its key's entry.
-    #[doc(hidden)]
     #[inline]
     pub fn is_long(&self) -> bool {
         matches!(self, Str::Bytes(bytes) if bytes.len() > EMBED_BYTES_MAX)

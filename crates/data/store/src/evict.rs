@@ -170,7 +170,7 @@ impl Txn<'_> {
             false => (0..samples).map(|_| self.rng.usize(0..total)).collect(),
         };
         ranks.sort_unstable();
-        let (mut drawn, mut picks) = (SmallVec::<[KeyEntry; 16]>::new(), SmallVec::<[_; 16]>::new());
+        let (mut drawn, mut picks) = (SmallVec::<KeyEntry, 16>::new(), SmallVec::<_, 16>::new());
         let (mut ranks, mut passed) = (&ranks[..], 0);
         for (_, table) in part.tables_from(0) {
             let Some(next) = ranks.first() else { break };
@@ -189,7 +189,7 @@ impl Txn<'_> {
             }
         }
         // In stages, so that the cache misses of all picks overlap.
-        let firsts: SmallVec<[_; 16]> =
+        let firsts: SmallVec<_, 16> =
             picks.iter().map(|(table, _, hash)| table.random_at(*hash, &mut self.rng)).collect();
         for ((table, evictable, _), first) in picks.into_iter().zip(firsts) {
             let again = || (1..DRAWS_MAX).find_map(|_| table.random(&mut self.rng).filter(fits));

@@ -1,10 +1,11 @@
 //! Keyspace, values, expiry and eviction. No clock, no IO, no async: time and randomness arrive as arguments.
+//!
+//! This crate is private to Redoubt, and changes with any version. Programs use `redoubt-server`.
 
 mod access;
 mod buckets;
 mod buffer;
 mod call_queue;
-mod compat;
 mod cut;
 mod databases;
 mod defrag;
@@ -65,7 +66,6 @@ pub use redoubt_search as search;
 pub use slot_scan::Lasting;
 pub use slot_set::{SlotSet, SlotSnapshot};
 pub use table::free_replaced_arrays;
-#[doc(hidden)]
 pub use txn::PreparedKey;
 pub use txn::{Access, Counters, Expiry, GivenExpiry, SuspendedTxn, Txn};
 pub use types::hash::{Hash, TimedField};
@@ -74,7 +74,6 @@ pub use types::set::Set;
 pub use types::sorted_set::{ByScore, FromScore, MemberRef, SortedSet};
 pub use types::stream::{Stream, StreamId};
 pub use value::{StrMut, Value, ValueMut, ValueRef};
-#[doc(hidden)]
 pub use value_cursor::{ValueCursor, ValueItem};
 pub use walk::KeyWalk;
 pub use watchers::{Signal, Waiter, WatchMark};

@@ -210,7 +210,7 @@ impl<T: Member> MemberTable<T> {
         if self.main.all.is_empty() {
             return;
         }
-        let hashes: SmallVec<[u64; 32]> = members.iter().map(|member| member_hash(member)).collect();
+        let hashes: SmallVec<u64, 32> = members.iter().map(|member| member_hash(member)).collect();
         hashes.iter().for_each(|hash| self.main.prefetch::<SOON>(*hash));
         let candidates = hashes.iter().filter_map(|hash| self.main.candidate(*hash)?.as_ref());
         candidates.for_each(|member| prefetch::<SOON>(member.key_address()));

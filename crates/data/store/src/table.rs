@@ -506,7 +506,7 @@ impl KeyTable {
 
     /// Returns a random entry of the bucket of a hash, and asks the processor for it.
     pub(crate) fn random_at(&self, hash: u64, rng: &mut fastrand::Rng) -> Option<KeyEntry> {
-        let (array, mut entries) = (self.array(hash)?, SmallVec::<[KeyEntry; 32]>::new());
+        let (array, mut entries) = (self.array(hash)?, SmallVec::<KeyEntry, 32>::new());
         // SAFETY: the lock is held, and the index is below the length.
         unsafe { array.bucket(array.index_of(hash)) }.visit(&mut |entry| entries.push(entry));
         rng.choice(entries)

@@ -273,13 +273,8 @@ impl<'a> StrMut<'a> {
 
     /// Converts the string to a raw buffer with room for `len` bytes. As in Redis, a growing string gets as much spare
     /// room again, but at most a megabyte, so that a large one does not take twice its size.
-    pub fn make_raw_for(&mut self, len: usize) -> &mut Vec<u8> {
-        self.make_raw_within(len, [WHOLE])
-    }
-
-    /// Like `make_raw_for`, for a caller that changes only these ranges of bytes, and may append. A running snapshot then copies
-    /// only their pages.
-    #[doc(hidden)]
+    ///
+    /// The caller changes only these ranges of bytes, and may append. A running snapshot then copies only their pages.
     #[inline]
     pub fn make_raw_within(
         &mut self,

@@ -40,7 +40,6 @@ impl Txn<'_> {
 
     /// Returns the held partitions, with those that the clients need which a write of these keys could wake. Those clients may wake
     /// others in turn. Only held partitions are looked at, so ask again after locking more.
-    #[doc(hidden)]
     pub fn partitions_to_serve(&self, keys: &[impl AsRef<[u8]>]) -> PartitionSet {
         let (held, mut reach) = (self.held(), WaiterReach::default());
         // SAFETY: it is called only for held partitions, and no other reference to their tables lives.

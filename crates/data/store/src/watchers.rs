@@ -12,7 +12,6 @@ use std::sync::atomic::{AtomicBool, Ordering::Release};
 /// A client blocked on a key; the server knows its concrete type.
 pub trait Waiter: Any + Send + Sync {
     /// Returns the partitions that serving it takes, and true if it adds an element to a key there. They never change.
-    #[doc(hidden)]
     fn partitions(&self) -> (PartitionSet, bool) {
         (PartitionSet::EMPTY, false)
     }

@@ -4,7 +4,6 @@ use super::agreed_indexes::agree;
 use super::shard_calls::{AllShards, primary_of};
 use crate::ClusterContext;
 use redoubt_client::PeerError;
-use redoubt_commands::CommandError;
 use redoubt_commands::families::search::agreement::change_agreed;
 use redoubt_ha::ShardId;
 use redoubt_store::search::codec::decode;
@@ -69,10 +68,8 @@ pub(super) fn clear_outdated_catalog(context: &ClusterContext, shard: ShardId) -
         ha.ask_each([(to.clone(), request)], is_up).next().unwrap_or(Err(PeerError::TimedOut))
     };
     let answer = match ask(b"FT._SHARDREAD", &[b"CATALOG"]) {
-        // The node has no search, or is of df047ffd, which answers only for slots.
-        Err(PeerError::Reply(text))
-            if text.contains("unknown command") || text == CommandError::BAD_SLOT.to_string() =>
-        {
+        // The node has no search.
+        Err(PeerError::Reply(text)) if text.contains("unknown command") => {
             return Ok(());
         }
         answer => answer?,

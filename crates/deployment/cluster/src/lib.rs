@@ -9,10 +9,11 @@
 //! - `shard_calls`: calls to the primaries of all shards.
 //! - `slot_stream`: the connection on which slots move.
 //! - `describe`: the cluster in the words of CLUSTER NODES, SLOTS, SHARDS and INFO.
+//!
+//! This crate is private to Redoubt, and changes with any version. Programs use `redoubt-server`.
 
 mod agreed_indexes;
 mod broadcast;
-mod compat;
 mod describe;
 mod index_reconciler;
 mod libraries;
@@ -22,13 +23,10 @@ mod offered_code;
 mod shard_calls;
 mod slot_stream;
 
-#[allow(deprecated)]
-pub use compat::{empty, use_spares};
 pub use describe::{ClusterDescription, shard_id};
 pub use index_reconciler::reconcile_indexes;
 pub use libraries::{LibraryFetcher, fetch_libraries, fetch_libraries_later};
 pub use moving::Migrations;
-#[doc(hidden)]
 pub use moving::StoreRequest;
 pub use moving::{
     ComparedKeys, MigrationPlan, VOID, clean, compare_import, new_name, rebalance, removal_report,

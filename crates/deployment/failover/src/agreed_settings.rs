@@ -2,7 +2,6 @@
 
 use crate::FOLLOW;
 use crate::FailoverContext;
-use crate::agreement::format_limit::{self, FORMAT_LIMIT};
 use crate::agreement::settings::{COPIED_USERS, FOLLOWED_NODES};
 use crate::standby::check_login;
 use crate::users::agree_on_password;
@@ -20,7 +19,7 @@ use std::time::Instant;
 /// The time after which a node asks whether a setting that it does not see has been replaced.
 const USUAL_APPLY_TIME: std::time::Duration = std::time::Duration::from_millis(200);
 
-/// The start of the error of a node that cannot take a value. One of an earlier release does not know the question.
+/// The start of the error of a node that cannot take a value.
 const REFUSED: &str = "ERR CONFIG SET failed";
 
 /// Commits these settings through Raft. Returns when they hold on all nodes that answer.
@@ -54,9 +53,6 @@ pub fn agree(context: &Arc<FailoverContext>, mut settings: Vec<(String, String)>
     if let Some((_, password)) = settings.iter().find(|(name, _)| name == REQUIREPASS) {
         agree_on_password(&context.server, ha, password)?;
     }
-    if settings.iter().any(|(name, _)| name == FORMAT_LIMIT) {
-        ha.agreed().commit_blocking(format_limit::RENEWAL)?;
-    }
     for (name, value) in &settings {
         let (name, value) = (name.clone(), Some(value.clone()));
         ha.request_blocking(|done| Request::Set { name, value, done })?;
@@ -83,7 +79,7 @@ fn await_settings(context: &FailoverContext, settings: &[(String, String)]) -> R
     if ha.wait_for(USUAL_APPLY_TIME, || settings.iter().all(|(name, value)| holds(name, value))) {
         return Ok(());
     }
-    let index = ha.agreed_blocking(TopologyEntry::Fact(Fact::Nothing))?;
+    let index = ha.commit_blocking(TopologyEntry::Fact(Fact::Nothing))?;
     let is_replaced = |name: &str| {
         ha.configured.load(Acquire) >= index
             && ha.view().topology.settings.get(name).is_some_and(|now| holds(name, now))

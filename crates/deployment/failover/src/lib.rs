@@ -9,14 +9,14 @@
 //! - `reports` has the texts for operators.
 //! - `standby` watches the source of a deployment that follows another.
 //! - `orchestration`: a node whose orchestrator says how many nodes there are to be.
+//!
+//! This crate is private to Redoubt, and changes with any version. Programs use `redoubt-server`.
 
 mod admission;
 pub mod agreed_settings;
 mod agreement;
-mod compat;
 mod copies;
 mod driver;
-#[doc(hidden)]
 pub mod files;
 mod network;
 mod orchestration;
@@ -27,7 +27,6 @@ pub mod users;
 pub mod verification;
 
 pub use admission::key::hex;
-#[doc(hidden)]
 pub use agreement::agreed_state::logins_admitted;
 pub use agreement::settings::FOLLOW;
 pub use copies::default_persistence::choose_persistence;
@@ -36,7 +35,6 @@ pub use network::node_ports::PORT_QUESTION;
 pub use network::peers::new_name;
 pub use orchestration::workload_reports::NodeWorkload;
 pub use orchestration::{FailoverHost, Orchestrator, WorkloadFollower};
-#[doc(hidden)]
 pub use reports::losses;
 pub use start::{ReadyNode, know_oneself, start};
 
@@ -54,15 +52,11 @@ pub struct FailoverContext {
     ha: Ha,
     agreed: agreed_state::AgreedState,
     files: agreement::proposals::NodeFiles,
-    /// This context, for the deprecated functions that get only a reference to it.
-    own: std::sync::Weak<FailoverContext>,
     standby: redoubt_locks::Mutex<Option<standby::StandbyStatus>>,
     verification: verification::Verification,
     workload: redoubt_locks::Mutex<workload_reports::SharedWorkload>,
     /// The number of databases up to the last one in which a copy in sync has keys.
     used_databases: AtomicUsize,
-    causes: reports::published::FailoverCauses,
-    limit_question: redoubt_locks::Mutex<Option<copies::primary_limit::LimitQuestion>>,
     /// The addresses to which the port for nodes has yet to move.
     bound: redoubt_locks::Mutex<Option<Vec<std::net::IpAddr>>>,
 }
@@ -70,32 +64,22 @@ pub struct FailoverContext {
 impl FailoverContext {
     /// Creates the context of a node that has not started.
     pub fn new(server: Arc<Replicated>, ha: Ha) -> Arc<FailoverContext> {
-        Arc::new_cyclic(|own| FailoverContext {
+        Arc::new(FailoverContext {
             server,
             ha,
             agreed: agreed_state::AgreedState::default(),
             files: Default::default(),
-            own: own.clone(),
             verification: verification::Verification::default(),
             workload: Default::default(),
             standby: Default::default(),
             used_databases: Default::default(),
-            causes: Default::default(),
-            limit_question: Default::default(),
             bound: Default::default(),
         })
     }
 
     /// Returns the number of databases that a node needs to be admitted.
-    #[doc(hidden)]
     pub fn used_databases(&self) -> usize {
         self.used_databases.load(Relaxed)
-    }
-
-    /// Returns the cause of a failover that this node has seen.
-    #[doc(hidden)]
-    pub fn cause_of(&self, failover: &redoubt_node::Failover) -> redoubt_ha::EpochCause {
-        self.causes.of(failover)
     }
 
     /// Makes the port for nodes follow the client ports to these addresses.
@@ -107,7 +91,6 @@ impl FailoverContext {
 /// Starts the periodic checks of the copies and of a followed source, and the proposal of edits of files, as far as they are due.
 pub fn start_due_checks(context: &Arc<FailoverContext>) {
     verification::start_if_due(context);
-    copies::primary_limit::ask_if_due(context);
     standby::start_if_due(context);
     agreed_state::reconcile_if_due(context);
 }

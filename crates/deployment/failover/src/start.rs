@@ -3,7 +3,7 @@
 use crate::FailoverContext;
 use crate::admission::password::passwords;
 use crate::agreement::agreed_state;
-use crate::driver::{DriverRequests, HaDriver, NodeResources, PreviousNode, ResetReason};
+use crate::driver::{HaDriver, NodeResources, PreviousNode, ResetReason};
 use crate::network::address::is_own;
 use crate::network::encryption::NodeEncryption;
 use crate::network::own_address::NodePort;
@@ -34,7 +34,7 @@ pub struct ReadyNode {
     driver: HaDriver,
     inbox: Inbox<DeploymentFacts>,
     stored: Option<Applied<DeploymentFacts>>,
-    requests: DriverRequests,
+    requests: tokio::sync::mpsc::UnboundedReceiver<redoubt_node::Request>,
 }
 
 impl ReadyNode {
@@ -120,7 +120,7 @@ async fn begin_anew(
         ResetReason::Invited(invitation) => {
             tracing::info!("This node joins the deployment of {}", invitation.peers.join(", "));
             let left = crate::network::peers::invitation_notes(invitation)
-                .and_then(|notes| redoubt_consensus::leave_for(&dir, invitation.cluster, notes));
+                .and_then(|notes| redoubt_consensus::leave(&dir, invitation.cluster, notes));
             left.map_err(|error| error.to_string())?;
         }
         ResetReason::Refounds(cluster, left) => {
@@ -192,7 +192,7 @@ pub async fn start(context: &Arc<FailoverContext>) -> Result<ReadyNode, String> 
         return Err(why);
     }
     let driver = HaDriver::new(opened, None).await;
-    let requests = DriverRequests::take(ha).expect("a server starts once");
+    let requests = ha.pending.lock().take().expect("a server starts once");
     Ok(ReadyNode { context: Arc::clone(context), driver, inbox, stored, requests })
 }
 
@@ -209,7 +209,7 @@ fn apply_stored(
     agreed_state::apply_before_load(context, &stored.facts);
     let agreed = node_password(context);
     if agreed != own {
-        group.set_secret(Secret::derive(agreed.as_bytes()));
+        group.set_secrets(vec![Secret::derive(agreed.as_bytes())]);
     }
     Some(Applied { outcome: None, ..stored })
 }
@@ -251,7 +251,7 @@ async fn open(context: &Arc<FailoverContext>) -> Result<(NodeResources, Inbox<De
     let [name, identity] = [&values.ha.name, &values.ha.identity]
         .map(|text| crate::hex(&Sha256::digest(text))[..if text.is_empty() { 0 } else { 32 }].to_owned());
     let origin = DeploymentOrigin { name: DeploymentName { name, identity }, fork: values.ha.fork.clone() };
-    let started = redoubt_consensus::Driver::start_as(settings, encryption, origin).await;
+    let started = redoubt_consensus::Driver::start(settings, encryption, origin).await;
     let (group, inbox) = started.map_err(|error| error.to_string())?;
     if values.ha.is_witness {
         group.be_witness();

@@ -1,12 +1,10 @@
 //! Changes of users. In a deployment all nodes agree on them.
 
-#[allow(deprecated)]
-pub use crate::compat::renew_default;
 use redoubt_acl::{User, Users};
 use redoubt_commands::CommandError;
 use redoubt_engine::core::Core;
+use redoubt_ha::Fact;
 use redoubt_ha::entry::{TopologyEntry, VoidReason};
-use redoubt_ha::{ControlFormat, Fact};
 use redoubt_node::Ha;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Acquire;
@@ -58,7 +56,6 @@ impl UserChange {
 ///
 /// # Errors
 /// Returns the error of `plan`, or why the changes do not hold.
-#[doc(hidden)]
 pub fn edit(
     core: &Core,
     ha: &Ha,
@@ -72,12 +69,7 @@ pub fn edit(
         ha.await_applied(|| ha.configured.load(Acquire) >= index).map_err(failed)?;
         let entry = |change: &UserChange| {
             let (name, rules) = change.texts()?;
-            Ok(match topology.users.get(&name).cloned() {
-                former if topology.format >= ControlFormat::V3 => {
-                    TopologyEntry::EditUser { name, former, rules }
-                }
-                _ => TopologyEntry::User { name, rules: Some(rules) },
-            })
+            Ok(TopologyEntry::EditUser { former: topology.users.get(&name).cloned(), name, rules })
         };
         let entries = plan(&core.acl.users())?.iter().map(entry).collect::<Result<_, CommandError>>()?;
         match commit(ha, entries) {
@@ -91,7 +83,6 @@ pub fn edit(
 ///
 /// # Errors
 /// Returns why the change does not hold.
-#[doc(hidden)]
 pub fn edit_default(core: &Core, ha: &Ha, change: impl Fn(&mut Users)) -> Result<(), String> {
     let plan = |users: &Users| {
         let mut users = users.clone();
@@ -113,7 +104,7 @@ pub fn agree(ha: &Ha, entries: Vec<TopologyEntry>) -> Result<(), String> {
 pub fn commit(ha: &Ha, entries: Vec<TopologyEntry>) -> Result<(), String> {
     let mut last = 0;
     for entry in entries {
-        last = ha.agreed_blocking(entry)?;
+        last = ha.commit_blocking(entry)?;
     }
     // Whoever asks this node next is to find it done.
     ha.await_applied(|| ha.configured.load(Acquire) >= last)

@@ -15,7 +15,6 @@ pub struct Figures {
     /// Requests answered with an error because nobody knows their outcome.
     pub unknown: AtomicU64,
     /// Requests that were under way in a lost session, and whose outcome a primary has told.
-    #[doc(hidden)]
     pub resolved: AtomicU64,
     /// Requests that had to wait for a primary.
     pub waits: AtomicU64,

@@ -19,9 +19,10 @@
 //! If the client's own node becomes the primary, the waiting calls leave the queue and go back to the input. If it stops being the
 //! primary, its waiting calls are routed anew, and blocked ones enter the queue.
 //!
-//! `pubsub` has the subscribers and caching clients of other nodes, `figures` the counters for INFO, and `compat` the deprecated names.
+//! `pubsub` has the subscribers and caching clients of other nodes, and `figures` the counters for INFO.
+//!
+//! This crate is private to Redoubt, and changes with any version. Programs use `redoubt-server`.
 
-mod compat;
 mod figures;
 mod forwarder;
 mod link;
@@ -32,8 +33,6 @@ mod recovery;
 mod routing;
 mod upstream;
 
-#[allow(deprecated)]
-pub use compat::{serve_channels, witness};
 pub use figures::Figures;
 pub use forwarder::{ClientSide, Forwarder, Steering};
 pub use link::session_state::unblock_request;
@@ -45,7 +44,6 @@ pub use routing::commands::traits_of;
 pub use routing::router::{down, route_call};
 pub use routing::slots::moved;
 pub use upstream::event::UpstreamEvent;
-#[doc(hidden)]
 pub use {
     link::frames::LinkSession, link::served::ServedLink, link::served::ServedSession,
     link::session_state::adopt_state, link::sockets::may_forward, link::sockets::serve_link,

@@ -1,6 +1,5 @@
 //! The handle through which the subsystems see the deployment and ask the failover driver for changes.
 
-use crate::facts::SharedFacts;
 use crate::request::{Done, Request};
 use crate::view::{Failover, Role, View};
 use redoubt_client::PeerClient;
@@ -8,18 +7,18 @@ use redoubt_commands::CommandError;
 use redoubt_config::HaValues;
 use redoubt_consensus::{Connection, Connections, Traffic};
 use redoubt_engine::admission::gate::Gate;
-use redoubt_ha::NodeId;
 use redoubt_ha::claims::ranges;
 use redoubt_ha::entry::TopologyEntry;
 use redoubt_ha::layout::{LayoutPlan, LayoutSettings};
 use redoubt_ha::stored_copy::StoredCopy;
+use redoubt_ha::{DeploymentEntry, NodeId};
 use redoubt_locks::Mutex;
 use redoubt_os::runtime::TaskQueue;
 use redoubt_os::wait::block_on;
 use redoubt_replicator::Replicated;
 use redoubt_threads::ChangeSignal;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
 use std::sync::atomic::{Ordering::AcqRel, Ordering::Acquire, Ordering::Relaxed, Ordering::Release};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -41,8 +40,8 @@ pub struct Ha(Arc<HaShared>);
 /// The state behind a `Ha`, with the parts that `HaState` does not publish.
 struct HaShared {
     state: HaState,
-    facts: SharedFacts,
-    fitness: crate::shared_fitness::SharedFitness,
+    /// The start of the last round of periodic jobs, on the steady clock; 0 before the first.
+    jobs_ran_ms: AtomicI64,
     /// The last plan of the layout. That of a large cluster takes milliseconds, and INFO asks for it.
     layout: Mutex<Option<Arc<LayoutPlan>>>,
     /// Blocks until the other nodes have the messages that this one has broadcast.
@@ -92,7 +91,6 @@ pub struct NodeMeasures {
 }
 
 /// The state that the failover driver shares with the holders of a `Ha`.
-#[doc(hidden)]
 pub struct HaState {
     /// The lease, as the worker threads check it.
     pub gate: Arc<Gate>,
@@ -100,9 +98,11 @@ pub struct HaState {
     pub peers: Arc<PeerClient>,
     /// Tasks that talk to other nodes.
     pub tasks: TaskQueue,
+    /// The view that the driver has last published.
     pub view: watch::Sender<Arc<View>>,
     /// Notified after each step of the driver.
     pub changed: ChangeSignal,
+    /// The queue to the driver.
     pub requests: mpsc::UnboundedSender<Request>,
     /// True once the data are loaded.
     pub is_loaded: AtomicBool,
@@ -125,7 +125,9 @@ pub struct HaState {
     pub had_record: AtomicBool,
     /// The last changes of a primary, newest first.
     pub failovers: Mutex<Vec<Failover>>,
+    /// The nodes with which a new deployment is founded.
     pub founders: Mutex<Founders>,
+    /// The figures that the driver has last published.
     pub measures: Mutex<NodeMeasures>,
     /// The nodes that have not taken a connection, whose client ports are to be probed anew.
     pub failed_dials: Mutex<BTreeSet<NodeId>>,
@@ -158,7 +160,7 @@ impl Ha {
         }
     }
 
-    #[doc(hidden)]
+    /// Creates the handle of a node whose driver has not started yet.
     pub fn new(values: &HaValues, gate: Arc<Gate>, peers: Arc<PeerClient>) -> Ha {
         let (requests, pending) = mpsc::unbounded_channel();
         let state = HaState {
@@ -191,8 +193,7 @@ impl Ha {
         };
         Ha(Arc::new(HaShared {
             state,
-            facts: SharedFacts::default(),
-            fitness: Default::default(),
+            jobs_ran_ms: AtomicI64::new(0),
             layout: Mutex::default(),
             flush: OnceLock::new(),
             lacks_subscribers: AtomicBool::new(false),
@@ -200,7 +201,6 @@ impl Ha {
     }
 
     /// Returns the plan of the cluster's layout. Until its inputs are agreed, the live nodes are those that `view` has heard and that are not stood down.
-    #[doc(hidden)]
     #[must_use]
     pub fn layout(&self, view: &View, values: &redoubt_config::Values) -> Arc<LayoutPlan> {
         let (cluster, now) = (&values.ha.cluster, redoubt_consensus::now());
@@ -209,9 +209,9 @@ impl Ha {
             cluster.rebalances_in(view.topology.shard_count()),
             cluster.moves_replicas,
         );
-        let is_live = |node| !view.is_down(node, now) && !self.fitness(node).is_stood_down;
+        let is_live = |node| !view.is_down(node, now) && !view.fitness(node).is_stood_down;
         let last = self.0.layout.lock().clone();
-        let inputs = self.agreed().facts().layout_inputs(&view.topology, own, is_live);
+        let inputs = view.facts.layout_inputs(&view.topology, own, is_live);
         last.filter(|plan| *plan.inputs() == inputs).unwrap_or_else(|| {
             let plan = Arc::new(LayoutPlan::from(inputs));
             *self.0.layout.lock() = Some(Arc::clone(&plan));
@@ -224,27 +224,17 @@ impl Ha {
         *self.founders.lock() = founders;
     }
 
-    /// Returns the access to all agreed facts, of which the view has only the topology.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn agreed(&self) -> &SharedFacts {
-        &self.0.facts
-    }
-
     /// Has `flush` called at the barrier of each handover, after the last call has ended. It may block for a limited time.
-    #[doc(hidden)]
     pub fn on_handover(&self, flush: impl Fn() + Send + Sync + 'static) {
         self.0.flush.get_or_init(|| Box::new(flush));
     }
 
     /// Calls the function of `on_handover`.
-    #[doc(hidden)]
     pub fn flush_before_handover(&self) {
         self.0.flush.get().inspect(|flush| flush());
     }
 
     /// Sets whether this node has yet to learn of the subscribers of the others. It is not ready until then.
-    #[doc(hidden)]
     pub fn set_lacks_subscribers(&self, lacks: bool) {
         self.0.lacks_subscribers.store(lacks, Release);
     }
@@ -253,8 +243,16 @@ impl Ha {
         self.0.lacks_subscribers.load(Acquire)
     }
 
-    pub(crate) fn shared_fitness(&self) -> &crate::shared_fitness::SharedFitness {
-        &self.0.fitness
+    /// Notes that a round of the periodic jobs begins.
+    pub fn note_jobs_run(&self) {
+        self.0.jobs_ran_ms.store(redoubt_clock::steady_ms(), Relaxed);
+    }
+
+    /// Returns the time since the last round of the periodic jobs began, or zero before the first.
+    #[must_use]
+    pub fn jobs_idle_for(&self) -> Duration {
+        let ran = self.0.jobs_ran_ms.load(Relaxed);
+        Duration::from_millis(if ran == 0 { 0 } else { redoubt_clock::steady_ms().abs_diff(ran) })
     }
 
     /// Returns the current view of the deployment.
@@ -296,7 +294,7 @@ impl Ha {
     /// # Errors
     /// Returns why that makes no sense now.
     pub fn fail_over(&self, to: Option<NodeId>) -> Result<(), String> {
-        self.may_fail_over(&self.view(), to)?;
+        self.view().may_fail_over(to)?;
         self.ask(|done| Request::Failover { to, leaving: false, done })
     }
 
@@ -321,7 +319,6 @@ impl Ha {
     ///
     /// # Errors
     /// When there is no driver any more.
-    #[doc(hidden)]
     pub fn ask(&self, make: impl FnOnce(Done) -> Request) -> Result<(), String> {
         let (done, _) = oneshot::channel();
         self.requests.send(make(done)).map_err(|_| "the server is shutting down".to_owned())
@@ -345,9 +342,10 @@ impl Ha {
     ///
     /// # Errors
     /// Returns why that is not known.
-    #[doc(hidden)]
-    pub fn agreed_blocking(&self, entry: TopologyEntry) -> Result<u64, String> {
-        self.agreed().commit_blocking(entry.into())
+    pub fn commit_blocking(&self, entry: impl Into<DeploymentEntry>) -> Result<u64, String> {
+        let ((done, answer), gone) = (oneshot::channel(), || "the server is shutting down".to_owned());
+        self.requests.send(Request::Settle { entry: entry.into(), done }).map_err(|_| gone())?;
+        block_on(answer).map_err(|_| gone())?
     }
 
     /// True if this is the deployment's id, in the hexadecimal form that nodes exchange.
@@ -356,13 +354,11 @@ impl Ha {
     }
 
     /// Index of the last Raft entry that the view reflects.
-    #[doc(hidden)]
     pub fn applied(&self) -> u64 {
         self.applied.load(Acquire)
     }
 
     /// Returns an index of the Raft log that covers every decision whose effect can be seen on this node.
-    #[doc(hidden)]
     pub fn received(&self) -> u64 {
         self.received.load(Acquire)
     }
@@ -390,7 +386,6 @@ impl Ha {
     }
 
     /// Returns the timeout for this node to apply a committed entry. It grows with the measured delays of disks and links.
-    #[doc(hidden)]
     pub fn apply_timeout(&self) -> Duration {
         self.view().timing.with_slack(APPLY_TIMEOUT.into()).into()
     }
@@ -407,13 +402,11 @@ impl Ha {
     ///
     /// # Errors
     /// After `apply_timeout`.
-    #[doc(hidden)]
     pub fn await_applied(&self, is_applied: impl Fn() -> bool) -> Result<(), String> {
         self.await_view(|_| is_applied(), self.apply_timeout())
     }
 
     /// Blocks until a condition holds, which is tested after each step of the driver, ticks included. False if `limit` passes first.
-    #[doc(hidden)]
     pub fn wait_for(&self, limit: Duration, holds: impl FnMut() -> bool) -> bool {
         self.changed.wait_until(Instant::now() + limit, holds)
     }
@@ -578,7 +571,6 @@ impl Ha {
     }
 
     /// Publishes a view.
-    #[doc(hidden)]
     pub fn show(&self, view: View) {
         if view.standing.leader != self.view().standing.leader {
             *self.leader_since.lock() = Instant::now();

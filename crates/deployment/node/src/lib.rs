@@ -3,8 +3,9 @@
 //! - [`View`]: what this node knows of the deployment.
 //! - [`Ha`]: the present view, [`Request`]s to the failover driver, and calls to other nodes.
 //! - [`settings`]: puts a changed setting into effect, whether a client or the deployment has changed it.
+//!
+//! This crate is private to Redoubt, and changes with any version. Programs use `redoubt-server`.
 
-mod facts;
 mod fitness;
 mod handle;
 mod names;
@@ -12,12 +13,9 @@ mod other_nodes;
 mod readiness;
 mod request;
 pub mod settings;
-mod shared_fitness;
 pub mod slots;
 pub mod view;
 
-#[doc(hidden)]
-pub use facts::SharedFacts;
 pub use handle::{Founders, Ha, HaState, NodeMeasures};
 pub use names::{name_of, run_id, told_host};
 pub use request::{Done, Invitation, Request};

@@ -5,7 +5,7 @@ use crate::view::View;
 use redoubt_client::{Endpoint, PeerError};
 use redoubt_ha::NodeId;
 use redoubt_ha::contact::Severed;
-use redoubt_replication::{NodeCommand, NodeVerb};
+use redoubt_replication::NodeCommand;
 use std::io;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
@@ -16,17 +16,11 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 /// The pause before nodes that lag are asked again.
 const ASK_AGAIN: Duration = Duration::from_millis(1);
 
-#[doc(hidden)]
 impl Ha {
     /// Encodes a command between nodes whose first argument is the id of the deployment.
     pub fn node_request(&self, command: NodeCommand, more: &[&[u8]]) -> Vec<u8> {
-        self.verb_request(command.into(), more)
-    }
-
-    /// Like `node_request`, for any verb.
-    pub fn verb_request(&self, verb: NodeVerb, more: &[&[u8]]) -> Vec<u8> {
         let id = format!("{:032x}", self.view().cluster.unwrap_or_default());
-        self.peers.request(&verb.request(&[&[id.as_bytes()], more].concat()))
+        self.peers.request(&command.request(&[&[id.as_bytes()], more].concat()))
     }
 
     /// Waits for a view in which a condition holds.

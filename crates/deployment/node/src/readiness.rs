@@ -43,7 +43,7 @@ impl Ha {
         if self.lacks_subscribers() {
             return Err("the other nodes have not reported their subscribers yet");
         }
-        let fitness = self.fitness(view.me.node);
+        let fitness = view.fitness(view.me.node);
         if fitness.is_stood_down {
             return Err(fitness.verdict.problem());
         }
@@ -60,7 +60,6 @@ impl Ha {
     }
 
     /// Notes the first view in which this node is able to serve.
-    #[doc(hidden)]
     pub fn note_service(&self, view: &View, cluster: &ClusterValues) {
         let is_new = self.has_served.load(Relaxed) != view.me.node.0;
         if is_new && is_in_sync(view).is_ok() && view.has_all_votes() && view.is_ready(cluster) {

@@ -1,7 +1,7 @@
 //! Requests to the failover driver.
 
-use redoubt_ha::NodeId;
 use redoubt_ha::entry::TopologyEntry;
+use redoubt_ha::{DeploymentEntry, NodeId};
 use tokio::sync::oneshot;
 
 /// An operator's request to the failover driver. The answer gives its result, or the reason for refusing it.
@@ -18,14 +18,20 @@ pub enum Request {
         done: Done,
     },
     /// The primary is to give up a script that holds up the failover which was just requested.
-    #[doc(hidden)]
-    Force { done: Done },
+    Force {
+        /// The answer.
+        done: Done,
+    },
     /// All nodes are to send this one their heartbeats for a while, before a `Refound`.
-    #[doc(hidden)]
-    RollCall { done: Done },
+    RollCall {
+        /// The answer.
+        done: Done,
+    },
     /// The slow replicas of this node's shard are to return to the in-sync set.
-    #[doc(hidden)]
-    Recall { done: Done },
+    Recall {
+        /// The answer.
+        done: Done,
+    },
     /// This node, a replica, is about to stop: it leaves the in-sync set, or comes back since it does not stop after all.
     Leave {
         /// True if the node stops; false if its shutdown was cancelled.
@@ -71,7 +77,7 @@ pub enum Request {
     /// An entry is to go through the log.
     Settle {
         /// The entry to append.
-        entry: TopologyEntry,
+        entry: DeploymentEntry,
         /// Its index.
         done: oneshot::Sender<Result<u64, String>>,
     },

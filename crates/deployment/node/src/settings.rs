@@ -36,7 +36,6 @@ pub fn change(
 }
 
 /// True for a setting whose values a machine may be unable to take.
-#[doc(hidden)]
 #[must_use]
 pub fn depends_on_machine(name: &str) -> bool {
     ["maxclients", "appendonly"].contains(&name) || name.starts_with("tls-")
@@ -46,7 +45,6 @@ pub fn depends_on_machine(name: &str) -> bool {
 ///
 /// # Errors
 /// As `change` would fail.
-#[doc(hidden)]
 pub fn check(shared: &Storage, pairs: &[(&str, &str)]) -> Result<(), ConfigError> {
     let mut wanted = shared.config.read().clone();
     let (changed, values) = (wanted.set(pairs, true)?, wanted.values());

@@ -5,12 +5,12 @@ use redoubt_config::{ClusterValues, HaValues, host_and_port};
 use redoubt_consensus::Standing;
 use redoubt_ha::contact::{Contact, Severed};
 use redoubt_ha::entry::TopologyEntry;
-use redoubt_ha::event::FailoverCause;
 use redoubt_ha::membership::voters_for_zones;
-use redoubt_ha::node::FailoverCheck;
 pub use redoubt_ha::node::Heard;
 use redoubt_ha::topology::{Announcement, Shard, SlotAssignment, Topology, TopologyMember};
-use redoubt_ha::{ControlFormat, Epoch, Incarnation, NodeId, Process, Time, TimeSpan, Timing};
+use redoubt_ha::{
+    DeploymentFacts, Epoch, EpochCause, Incarnation, MemberFitness, NodeId, Process, Time, TimeSpan, Timing,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -63,14 +63,13 @@ pub struct Failover {
     /// The new primary.
     pub to: NodeId,
     /// Cause of the failover.
-    pub cause: FailoverCause,
+    pub cause: EpochCause,
     /// From when writes were last known to be possible to when they were again, milliseconds; for the node that took over.
     pub took_ms: Option<u64>,
 }
 
 /// True if every slot has a shard with an in-sync node heard within `timeout`. `silent` gives the time since a node
 /// was heard.
-#[doc(hidden)]
 pub fn is_covered(topology: &Topology, silent: impl Fn(NodeId) -> TimeSpan, timeout: TimeSpan) -> bool {
     let Topology { slots, shards, .. } = topology;
     let is_gone = |node: &NodeId| silent(*node) > timeout;
@@ -82,7 +81,6 @@ pub fn is_covered(topology: &Topology, silent: impl Fn(NodeId) -> TimeSpan, time
 }
 
 /// True if no in-sync node of a shard was heard within `timeout`.
-#[doc(hidden)]
 pub fn is_silent(shard: &Shard, silent: impl Fn(NodeId) -> TimeSpan, timeout: TimeSpan) -> bool {
     !shard.in_sync.is_empty() && shard.in_sync.keys().all(|node| silent(*node) > timeout)
 }
@@ -101,8 +99,12 @@ pub struct View {
     pub own: Option<Announcement>,
     /// The deployment's id, once there is one.
     pub cluster: Option<u128>,
-    /// The facts all agree on.
+    /// The facts that all agree on.
+    pub facts: Arc<DeploymentFacts>,
+    /// Their topology.
     pub topology: Arc<Topology>,
+    /// The members that are heard and not fit.
+    pub ailing: BTreeMap<NodeId, MemberFitness>,
     /// Role of this node in its shard.
     pub role: Role,
     /// Status of this node in the Raft group.
@@ -114,14 +116,12 @@ pub struct View {
     /// By node, this one included.
     pub heard: BTreeMap<NodeId, Heard>,
     /// The verdicts on other members that have a fault.
-    #[doc(hidden)]
     pub faulty_contacts: BTreeMap<NodeId, Contact>,
     /// In-sync members that do not get what the primary writes.
     pub cannot_follow: BTreeSet<NodeId>,
     /// Replicas that are outside of their in-sync set only because they are slow.
     pub slow: BTreeSet<NodeId>,
     /// True while this node is a replica without data of its shard.
-    #[doc(hidden)]
     pub awaits_first_sync: bool,
     /// The last change of primary.
     pub failover: Option<Failover>,
@@ -133,12 +133,11 @@ pub struct View {
 
 impl View {
     /// Returns the time for which a client waits for the answer of another node that is up.
-    #[doc(hidden)]
     pub fn answer_time(&self) -> std::time::Duration {
         self.timing.with_slack(self.timing.lease).into()
     }
 
-    #[doc(hidden)]
+    /// Returns the view of a node whose driver has not started.
     pub fn new(values: &HaValues) -> View {
         View {
             name: values.name.clone(),
@@ -146,7 +145,9 @@ impl View {
             me: Process { node: NodeId(0), incarnation: Incarnation(0) },
             own: None,
             cluster: None,
+            facts: Arc::default(),
             topology: Arc::default(),
+            ailing: BTreeMap::new(),
             role: Role::Nobody,
             standing: Standing::default(),
             is_cut_off: true,
@@ -229,19 +230,16 @@ impl View {
     }
 
     /// Returns the verdict on a node.
-    #[doc(hidden)]
     pub fn contact(&self, node: NodeId) -> Contact {
         self.faulty_contacts.get(&node).copied().unwrap_or_default()
     }
 
     /// True if connections that this node makes to another work.
-    #[doc(hidden)]
     pub fn reaches(&self, node: NodeId) -> bool {
         self.contact(node).outgoing == Severed::Nothing
     }
 
     /// True if commands on this node's shard have a primary to go to. A node without a shard needs only a majority.
-    #[doc(hidden)]
     pub fn has_primary(&self) -> bool {
         match self.shard() {
             Some(_) => matches!(self.route(), Route::Local | Route::To(_)),
@@ -250,11 +248,10 @@ impl View {
     }
 
     /// Returns the worst contact, as `(outgoing, incoming)`, with the primary of another shard that the other nodes can work with. Their
-    /// reports cover all nodes only in a small cluster without earlier releases.
-    #[doc(hidden)]
+    /// reports cover all nodes only in a small cluster.
     pub fn cut_from_shards(&self) -> (Severed, Severed) {
         let topology = &self.topology;
-        let has_reports = topology.format >= ControlFormat::V3 && !topology.is_large();
+        let has_reports = !topology.is_large();
         let serves = |node: NodeId| {
             topology.shard_of(node).is_some_and(|(id, shard)| {
                 shard.primary.node == node
@@ -272,14 +269,12 @@ impl View {
     }
 
     /// True if this node is a replica that is neither in sync nor merely slow.
-    #[doc(hidden)]
     pub fn is_behind(&self) -> bool {
         let own = self.topology.shard_of(self.me.node);
         own.is_some_and(|(_, shard)| !shard.is_in_sync(self.me) && !self.slow.contains(&self.me.node))
     }
 
     /// Returns the client addresses of all other members.
-    #[doc(hidden)]
     pub fn others(&self) -> impl Iterator<Item = Endpoint> {
         self.topology
             .members
@@ -357,7 +352,6 @@ impl View {
     }
 
     /// True if another node that is up leads this one's shard, and so has all acknowledged writes.
-    #[doc(hidden)]
     pub fn is_safe_elsewhere(&self) -> bool {
         let Some((_, shard)) = self.topology.shard_of(self.me.node) else {
             return self.topology.forgotten.contains(&self.me.node);
@@ -384,7 +378,6 @@ impl View {
 
     /// True while another node is to lead this one's shard and has not begun to. One that has restarted since it was in sync never does, and
     /// the shard comes back to whoever still has the data. So a node that `was_primary` also waits for a successor that is silent.
-    #[doc(hidden)]
     pub fn awaits_successor(&self, was_primary: bool) -> bool {
         let now = redoubt_consensus::now();
         let has_begun = |shard: &Shard| {
@@ -404,16 +397,6 @@ impl View {
         let (me, voters, now) = (self.me.node, &self.standing.voters, redoubt_consensus::now());
         let mut others = self.topology.members.keys().filter(|node| **node != me);
         voters.contains(&me) && voters.len() <= 2 && others.any(|node| !self.is_down(*node, now))
-    }
-
-    /// Checks that a planned failover can begin.
-    ///
-    /// # Errors
-    /// Returns why it cannot.
-    pub fn may_fail_over(&self, to: Option<NodeId>) -> Result<(), String> {
-        let View { me, topology, is_cut_off, cannot_follow, slow, .. } = self;
-        let check = FailoverCheck { me: me.node, topology, is_cut_off: *is_cut_off, cannot_follow, slow };
-        Ok(check.may_fail_over(to)?)
     }
 
     /// True if the slot belongs to this node's shard.
@@ -436,13 +419,11 @@ impl View {
     }
 
     /// True if the node is the primary of a shard.
-    #[doc(hidden)]
     pub fn leads(&self, node: NodeId) -> bool {
         self.topology.shards.values().any(|shard| shard.primary.node == node)
     }
 
     /// Returns the client address of the primary of a slot's shard; without a slot, of this node's shard.
-    #[doc(hidden)]
     pub fn endpoint_of(&self, slot: Option<u16>) -> Option<Endpoint> {
         let Some(slot) = slot else { return self.primary() };
         let owner = self.topology.owner_of(slot)?;
@@ -451,7 +432,6 @@ impl View {
 
     /// True while a node that has just started has not heard a Raft leader. That says nothing about the majority yet, so
     /// calls wait instead of failing.
-    #[doc(hidden)]
     pub fn is_starting(&self) -> bool {
         self.is_cut_off && redoubt_consensus::now().since(self.began) <= self.timing.cut_off_after()
     }

@@ -3,6 +3,8 @@
 //!
 //! Nothing is decided here. `describe` says in Sentinel's words what the [`View`] says, `events` what has become
 //! different between two of them, and `watch` tells that to subscribers.
+//!
+//! This crate is private to Redoubt, and changes with any version. Programs use `redoubt-server`.
 
 mod describe;
 mod events;
@@ -14,7 +16,6 @@ pub use describe::{ReportTime, SentinelFields, SentinelView};
 pub use parameters::{config, durations};
 pub use ports::{SentinelPorts, port_report};
 pub use redoubt_node::run_id;
-#[doc(hidden)]
 pub use sample::sample;
 
 use events::{DeploymentSnapshot, SentinelEvent};

@@ -31,7 +31,7 @@ fn root() -> PathBuf {
 
 /// Returns the generated documentation pages: the path of each relative to the workspace, and its text.
 fn pages() -> [(&'static str, String); 2] {
-    [("docs/commands.md", commands()), ("docs/config.md", redoubt_server::config::docs_table())]
+    [("docs/commands.md", commands()), ("docs/config.md", redoubt_config::docs_table())]
 }
 
 fn write() -> Result<()> {

@@ -11,7 +11,7 @@ use crate::raft::{PayloadKind, RaftEffect};
 use fastrand::Rng;
 use redoubt_ha::group;
 use redoubt_ha::node::{
-    DataOrder, DataReport, HaInput, LocalStatus, MessageSender, NodeEffect, NodeInput, OperatorRequest,
+    DataOrder, DataReport, LocalStatus, MessageSender, NodeEffect, NodeInput, OperatorRequest,
 };
 use redoubt_ha::stored_copy::DataWriter;
 use redoubt_ha::topology::Topology;
@@ -83,7 +83,6 @@ impl ActiveProcess<'_> {
                 backlog_max: [1000, 20][self.running.machine % 2],
                 ..LocalStatus::default()
             })
-            .into()
         }));
         self.settle();
         if !self.hung {
@@ -112,9 +111,11 @@ impl ActiveProcess<'_> {
                     self.apply();
                 }
             }
-            SimMessage::Node(from, message) => self.running.inputs.push_back(HaInput::Message(from, message)),
+            SimMessage::Node(from, message) => {
+                self.running.inputs.push_back(NodeInput::Message(from, message))
+            }
             SimMessage::Data(message) => self.on_data(message),
-            SimMessage::Propose(entry) => self.propose(PayloadKind::Entry(entry.into())),
+            SimMessage::Propose(entry) => self.propose(PayloadKind::Entry(entry)),
             SimMessage::Move(message) => self.on_move(message),
             SimMessage::Request { client, op, ask } => {
                 let mut out = Vec::new();
@@ -135,7 +136,7 @@ impl ActiveProcess<'_> {
     pub(crate) fn settle(&mut self) {
         while let Some(input) = self.running.inputs.pop_front() {
             let mut effects = Vec::new();
-            self.running.node.handle(self.local, input, &mut effects);
+            self.running.node.step(self.local, input, &mut effects);
             self.carry_out(effects);
         }
     }
@@ -153,37 +154,29 @@ impl ActiveProcess<'_> {
             // Data threads look at what is released whenever they like.
             self.release();
         }
-        let outbox = self.running.node.take_outbox();
-        for entry in outbox.proposals {
-            self.note(|| format!("proposes {entry:?}"));
-            self.propose(PayloadKind::Entry(entry));
-        }
-        for (nodes, message) in outbox.messages {
-            nodes.into_iter().for_each(|node| self.tell(Recipient::Node(node), message.clone()));
-        }
     }
 
     fn carry_out_one(&mut self, effect: NodeEffect) {
         match effect {
             NodeEffect::Send(nodes, message) => {
-                let message = self.running.node.outgoing(message);
                 for node in nodes {
                     self.tell(Recipient::Node(node), message.clone());
                 }
             }
-            NodeEffect::SendToAddress(address, message) => self.tell(Recipient::at(&address), message.into()),
+            NodeEffect::SendToAddress(address, message) => self.tell(Recipient::at(&address), message),
             NodeEffect::SendHello(addresses, hello, promised) => {
                 if let Some(promised) = promised {
                     (self.disk.tries, self.disk.promised) = promised;
                 }
                 for address in addresses {
-                    self.tell(Recipient::at(&address), message::ControlMessage::Hello(hello).into());
+                    self.tell(Recipient::at(&address), message::ControlMessage::Hello(hello));
                 }
             }
             NodeEffect::Propose(entry) => {
                 self.note(|| format!("proposes {entry:?}"));
-                self.propose(PayloadKind::Entry(entry.into()));
+                self.propose(PayloadKind::Entry(entry));
             }
+            NodeEffect::SwitchFormat => self.propose_anywhere(redoubt_ha::DeploymentEntry::SWITCH),
             NodeEffect::ChangeMembership(step) => self.change_membership(step),
             NodeEffect::TransferLeadership(to) => self.transfer(to),
             NodeEffect::InitialiseRaft(places) => {
@@ -231,7 +224,16 @@ impl ActiveProcess<'_> {
         }
     }
 
-    fn tell(&mut self, to: Recipient, message: redoubt_ha::NodeMessage) {
+    /// Proposes an entry through the Raft leader, if one is known.
+    pub(crate) fn propose_anywhere(&mut self, entry: redoubt_ha::DeploymentEntry) {
+        match self.running.raft.leader {
+            Some(leader) if leader == self.running.raft.me => self.propose(PayloadKind::Entry(entry)),
+            Some(leader) => self.send(Recipient::Node(leader), SimMessage::Propose(entry)),
+            None => {}
+        }
+    }
+
+    fn tell(&mut self, to: Recipient, message: message::ControlMessage) {
         let Process { node, .. } = self.running.node.me();
         let deployment = self.running.raft.group.map(u128::from);
         let from = MessageSender { node, address: self.setup.address(self.running.address), deployment };
@@ -310,7 +312,7 @@ impl ActiveProcess<'_> {
         }
         if is_news {
             let standing = self.running.raft.standing();
-            self.running.inputs.push_back(NodeInput::Standing(standing).into());
+            self.running.inputs.push_back(NodeInput::Standing(standing));
         }
     }
 
@@ -343,7 +345,7 @@ impl ActiveProcess<'_> {
             if (self.running.applied == commit || !self.running.node.exceeds_fanout())
                 && std::mem::take(&mut has_changed)
             {
-                self.running.inputs.push_back(HaInput::Applied(self.running.facts.clone()));
+                self.running.inputs.push_back(NodeInput::Applied(self.running.facts.clone()));
             }
         }
     }
@@ -356,7 +358,7 @@ impl ActiveProcess<'_> {
             self.running.applied = snapshot.index;
             self.running.facts = snapshot.facts.clone();
             self.step.restored = true;
-            self.running.inputs.push_back(HaInput::Applied(self.running.facts.clone()));
+            self.running.inputs.push_back(NodeInput::Applied(self.running.facts.clone()));
         }
     }
 
@@ -466,8 +468,7 @@ impl ActiveProcess<'_> {
             running.drained = running.drain;
             running.holdups.look(self.local);
         }
-        running.node.update_report(|report| report.epoch_start = running.data.epoch_start());
-        running.inputs.push_back(HaInput::Node(NodeInput::DataReport(DataReport {
+        running.inputs.push_back(NodeInput::DataReport(DataReport {
             done: running.orders_done,
             drained: running.drained,
             resync: running.resync.take(),
@@ -479,7 +480,9 @@ impl ActiveProcess<'_> {
             progress: running.commit.progress().clone(),
             receiving: Vec::new(),
             slow: running.holdups.slow().collect(),
-        })));
+            epoch_start: running.data.epoch_start(),
+            memory_limit: None,
+        }));
     }
 
     fn on_data(&mut self, message: DataMessage) {

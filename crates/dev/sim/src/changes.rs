@@ -5,11 +5,11 @@ use crate::faults::{ChangePlan, OperatorAction, SimFault, SimPlan};
 use crate::files::Fsync;
 use crate::world::{SimEvent, Simulation};
 use fastrand::Rng;
-use redoubt_ha::controller::{ControllerRequest, SparePolicy};
+use redoubt_ha::controller::SparePolicy;
 use redoubt_ha::draining::DRAIN;
 use redoubt_ha::layout::{LayoutPlan, LayoutSettings};
 use redoubt_ha::topology::Shard;
-use redoubt_ha::{ControlFormat, NodeId, ShardId, TimeSpan, claims};
+use redoubt_ha::{NodeId, ShardId, TimeSpan, claims};
 
 /// Time between two looks of an operator who waits for a drain.
 const LOOK: u64 = 250_000;
@@ -38,7 +38,6 @@ impl ChangePlan {
             thread_lag: [0, 2_000, 40_000][rng.usize(0..3)],
             compact: [0, 8, 30][rng.usize(0..3)],
             changes: Some(ChangePlan { copies, sync_time: [0, 700_000, 3_500_000][rng.usize(0..3)], reader }),
-            is_upgraded: true,
             ..SimPlan::patient(rng)
         }
     }
@@ -155,26 +154,16 @@ impl Simulation {
         }
         for &node in topology.members.keys() {
             // A new node that the operator has sent to another shard leaves this one without its copy.
-            let is_replaced = topology.format < ControlFormat::V3
-                || topology.replacements.get(&node).is_some_and(|new| !topology.pins.replicas.contains(new));
-            let has_no_slots = topology.format >= ControlFormat::V3
-                && topology
-                    .shard_of(node)
-                    .is_some_and(|(id, _)| topology.slots.iter().all(|range| range.shard != id));
-            // Before format 3 nothing shows that a new node which has got data is new.
-            let is_unproven = topology.format < ControlFormat::V3
-                && self
-                    .machines
-                    .iter()
-                    .filter_map(|one| one.running.as_ref())
-                    .any(|running| running.data.position().offset > 0);
+            let is_replaced =
+                topology.replacements.get(&node).is_some_and(|new| !topology.pins.replicas.contains(new));
+            let has_no_slots = topology
+                .shard_of(node)
+                .is_some_and(|(id, _)| topology.slots.iter().all(|range| range.shard != id));
             let goes_by_itself = is_replaced
-                && ((self.setup.fsync == Some(Fsync::Off) && !is_unproven)
-                    || has_no_slots
-                    || !lacks_primary(self, node));
+                && (self.setup.fsync == Some(Fsync::Off) || has_no_slots || !lacks_primary(self, node));
             if !goes_by_itself && !self.machines.iter().any(|one| one.id() == Some(node)) {
                 self.oracle.asked_to_forget.insert(node);
-                self.ask(&ControllerRequest::Forget(node));
+                self.ask_to_forget(node);
             }
         }
         let heir = self.machines.iter().find_map(|one| one.led_shard()).filter(|_| self.plan.moves.is_some());

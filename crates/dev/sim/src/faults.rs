@@ -4,7 +4,6 @@ use crate::files::Fsync;
 use crate::network::NetworkQuality;
 use fastrand::Rng;
 use redoubt_effort::EventKinds;
-use redoubt_ha::ControlFormat;
 use redoubt_ha::topology::{ACKS, MIN_REPLICAS};
 
 /// A length that does not end within a run.
@@ -100,6 +99,8 @@ redoubt_effort::event_kinds! {
         DuringRepair,
         /// A power cut after which a minority stays off.
         Outage,
+        /// The folders that are left after such a power cut have an earlier control format.
+        EarlierFormat,
         /// A power cut just after a failover.
         AfterFailover,
         /// A firewall drops the connections that a machine accepts.
@@ -185,9 +186,6 @@ pub(crate) struct SimPlan {
     pub(crate) only_elections: bool,
     /// Set if the deployment changes by itself.
     pub(crate) changes: Option<ChangePlan>,
-    /// False if the deployment stays with control format 1, as during an upgrade.
-    pub(crate) is_upgraded: bool,
-    pub(crate) newest_format: ControlFormat,
     /// True if each new primary is cut off from its replicas, or all lose power just after it has taken over.
     pub(crate) has_branches: bool,
 }
@@ -263,8 +261,6 @@ impl SimPlan {
             operated: [0, 20, 60][rng.usize(0..3)],
             only_elections: false,
             changes: None,
-            is_upgraded: false,
-            newest_format: ControlFormat::NEWEST,
             has_branches: false,
         }
     }
@@ -285,7 +281,7 @@ impl SimPlan {
     pub(crate) fn with_readers(rng: &mut Rng) -> SimPlan {
         let machines = rng.usize(3..=5);
         let readers = rng.usize(1..machines);
-        SimPlan { machines, expect: machines, late: 0, readers, is_upgraded: true, ..SimPlan::new(rng) }
+        SimPlan { machines, expect: machines, late: 0, readers, ..SimPlan::new(rng) }
     }
 
     /// Two servers and a witness.
@@ -327,8 +323,6 @@ impl SimPlan {
             operated: 0,
             only_elections: false,
             changes: None,
-            is_upgraded: false,
-            newest_format: ControlFormat::NEWEST,
             has_branches: false,
         }
     }
@@ -376,13 +370,7 @@ impl SimPlan {
     pub(crate) fn branches(rng: &mut Rng) -> SimPlan {
         let fsync = [Fsync::Snapshots, Fsync::EverySecond, Fsync::EverySecond][rng.usize(0..3)];
         let thread_lag = [0, 2_000, 40_000][rng.usize(0..3)];
-        SimPlan {
-            has_branches: true,
-            is_upgraded: true,
-            fsync: Some(fsync),
-            thread_lag,
-            ..SimPlan::patient(rng)
-        }
+        SimPlan { has_branches: true, fsync: Some(fsync), thread_lag, ..SimPlan::patient(rng) }
     }
 
     /// One power cut, which is followed by `length` without a minority.

@@ -28,7 +28,7 @@ mod world;
 
 pub use world::zones::{measure_size, run_zones};
 
-pub use redoubt_ha::{ControlFormat, SafetyRule, SafetyRules};
+pub use redoubt_ha::{SafetyRule, SafetyRules};
 pub use world::{LIVENESS_BOUND, SimOutcome};
 
 redoubt_effort::event_kinds! {
@@ -70,11 +70,5 @@ pub fn run(kind: SimKind, seed: u64, rules: SafetyRules, tracing: bool) -> SimOu
     if matches!(kind, SimKind::Zones) {
         return world::zones::run_zones(seed, rules, tracing, true);
     }
-    world::Simulation::new(seed, rules, tracing, kind, ControlFormat::NEWEST).run()
-}
-
-/// Runs one seed on nodes that switch to no later control format than this one.
-#[must_use]
-pub fn run_in_format(kind: SimKind, seed: u64, format: ControlFormat) -> SimOutcome {
-    world::Simulation::new(seed, SafetyRules::default(), false, kind, format).run()
+    world::Simulation::new(seed, rules, tracing, kind).run()
 }

@@ -8,7 +8,6 @@ use crate::moves::KeyMoves;
 use crate::process::{RunningNode, SimDisk, SimMessage, SimSetup, StepResult};
 use crate::raft::{PayloadKind, Raft};
 use fastrand::Rng;
-use redoubt_ha::controller;
 use redoubt_ha::controller::SpreadPolicy;
 use redoubt_ha::entry::TopologyEntry;
 use redoubt_ha::node::{HaNode, NodeInput, NodeSetup, OperatorRequest};
@@ -81,9 +80,6 @@ impl SimMachine {
     fn new_node(&self, now: u64, setup: NodeSetup, fsync: Fsync) -> HaNode {
         let mut node = HaNode::new(self.local(now), setup);
         node.set_storage(fsync.kind(), false);
-        if self.place.is_some() || self.setup.is_upgraded {
-            node.set_max_format(self.setup.newest_format);
-        }
         if let Some((_, offset)) = self.place {
             node.set_clock(self.local(now), (now / 1000) as i64 + offset);
         }
@@ -159,7 +155,7 @@ impl SimMachine {
             machine: self.index,
             address: self.address,
             node: self.new_node(now, setup, fsync),
-            inputs: [NodeInput::Addresses(addresses).into()].into(),
+            inputs: [NodeInput::Addresses(addresses)].into(),
             raft,
             data,
             facts: Arc::default(),
@@ -337,21 +333,9 @@ impl SimMachine {
         self.with(now, rng, step, |active| active.propose(PayloadKind::Entry(entry.into())));
     }
 
-    /// Passes an operator's request, to change a setting or forget a node, to this machine's node.
-    pub(crate) fn ask(
-        &mut self,
-        now: u64,
-        request: controller::ControllerRequest,
-        rng: &mut Rng,
-        step: &mut StepResult,
-    ) {
-        self.with(now, rng, step, |active| match request {
-            controller::ControllerRequest::Set { name, value } => {
-                active.propose(PayloadKind::Entry(TopologyEntry::Set { name, value }.into()));
-            }
-            controller::ControllerRequest::Forget(node) => _ = active.request(OperatorRequest::Forget(node)),
-            _ => {}
-        });
+    /// Passes CLUSTER FORGET to this machine's node.
+    pub(crate) fn forget(&mut self, now: u64, node: NodeId, rng: &mut Rng, step: &mut StepResult) {
+        self.with(now, rng, step, |active| active.request(OperatorRequest::Forget(node)));
     }
 
     /// Starts a graceful stop, as on SIGTERM: a primary hands over if it can, and a replica leaves the in-sync set.

@@ -5,12 +5,11 @@ use crate::active::ActiveProcess;
 use crate::data::{KEYS, SimReply};
 use crate::moves::{KeyExport, KeyImport, KeyMoveStage, MoveMessage, slot_of};
 use crate::process::{Recipient, SimMessage};
-use crate::raft::PayloadKind;
 use redoubt_ha::layout::{LayoutPlan, LayoutSettings};
 use redoubt_ha::node::OperatorRequest;
 use redoubt_ha::slot_move::{MoveCause, MoveOutcome, MoveProposal, SlotMove};
 use redoubt_ha::stored_copy::PersistenceKind;
-use redoubt_ha::{ControlFormat, NodeId, SafetyRule, ShardId, TimeSpan};
+use redoubt_ha::{NodeId, SafetyRule, ShardId, TimeSpan};
 use std::sync::Arc;
 
 /// The source's timeout for an answer, after which the connection counts as broken.
@@ -31,13 +30,10 @@ impl ActiveProcess<'_> {
         self.send(Recipient::Node(to), SimMessage::Move(message));
     }
 
-    /// Starts a move that an operator has asked for. A cluster that evens its slots out refuses it until it can pin them.
+    /// Starts a move that an operator has asked for. A cluster that evens its slots out pins them.
     pub(crate) fn move_by_hand(&mut self, key: u8, to: ShardId) {
-        if self.setup.changes.is_none() {
-            self.begin_move(key, to, MoveCause::Operator);
-        } else if self.running.facts.topology.format >= ControlFormat::V3 {
-            self.begin_move(key, to, MoveCause::Pinned);
-        }
+        let cause = if self.setup.changes.is_none() { MoveCause::Operator } else { MoveCause::Pinned };
+        self.begin_move(key, to, cause);
     }
 
     /// Takes the next step that the cluster takes by itself: a handover for a drain, or a move of one key's slot or of slots without keys.
@@ -67,7 +63,7 @@ impl ActiveProcess<'_> {
                 };
                 MoveProposal::new(plan, cause, &facts, self.setup.rules)
                     .into_iter()
-                    .for_each(|one| self.propose_anywhere(one.entry));
+                    .for_each(|one| self.propose_anywhere(one.entry.into()));
             }
         }
     }
@@ -203,11 +199,7 @@ impl ActiveProcess<'_> {
             PersistenceKind::Snapshots => number == 1,
             PersistenceKind::AppendOnly => number > 0,
         };
-        if must_store
-            && leaving.storing.0 != number
-            && self.setup.is_upgraded
-            && self.setup.rules.hold(SafetyRule::StoreMoved)
-        {
+        if must_store && leaving.storing.0 != number && self.setup.rules.hold(SafetyRule::StoreMoved) {
             let target = &self.running.facts.topology.shards[&leaving.plan.to.0];
             (leaving.storing, leaving.asked) =
                 ((number, target.in_sync.keys().copied().collect()), self.local);
@@ -243,15 +235,7 @@ impl ActiveProcess<'_> {
         let Some(leaving) = &mut self.running.moves.leaving else { return };
         leaving.asked = self.local;
         let entry = leaving.proposal.entry.clone();
-        self.propose_anywhere(entry);
-    }
-
-    fn propose_anywhere(&mut self, entry: redoubt_ha::entry::TopologyEntry) {
-        match self.running.raft.leader {
-            Some(leader) if leader == self.running.raft.me => self.propose(PayloadKind::Entry(entry.into())),
-            Some(leader) => self.send(Recipient::Node(leader), SimMessage::Propose(entry)),
-            None => {}
-        }
+        self.propose_anywhere(entry.into());
     }
 
     /// The answer to a client who asks for a key that is not here.

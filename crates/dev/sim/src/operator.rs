@@ -3,7 +3,6 @@
 use crate::faults::{OperatorAction, SimFault};
 use crate::machine::{GracefulStop, SimMachine};
 use crate::world::{OPERATOR_AFTER, SimEvent, Simulation};
-use redoubt_ha::controller::ControllerRequest;
 use redoubt_ha::draining::DRAIN;
 use redoubt_ha::entry::TopologyEntry;
 use redoubt_ha::topology::{SHARDS, Shard};
@@ -118,7 +117,7 @@ impl Simulation {
             return false;
         }
         self.oracle.asked_to_forget.insert(node);
-        self.ask(&ControllerRequest::Forget(node));
+        self.ask_to_forget(node);
         true
     }
 
@@ -150,16 +149,20 @@ impl Simulation {
     }
 
     pub(crate) fn set(&mut self, name: &str, value: Option<&str>) {
-        self.ask(&ControllerRequest::Set { name: name.into(), value: value.map(Into::into) });
+        let entry = TopologyEntry::Set { name: name.into(), value: value.map(Into::into) };
+        for index in self.awake_machines() {
+            self.step(index, |machine, now, rng, step| machine.propose(now, entry.clone(), rng, step));
+        }
     }
 
-    pub(crate) fn ask(&mut self, request: &ControllerRequest) {
-        for index in 0..self.machines.len() {
-            if self.machines[index].paused_until <= self.now {
-                let request = request.clone();
-                self.step(index, |machine, now, rng, step| machine.ask(now, request, rng, step));
-            }
+    pub(crate) fn ask_to_forget(&mut self, node: NodeId) {
+        for index in self.awake_machines() {
+            self.step(index, |machine, now, rng, step| machine.forget(now, node, rng, step));
         }
+    }
+
+    fn awake_machines(&self) -> Vec<usize> {
+        (0..self.machines.len()).filter(|index| self.machines[*index].paused_until <= self.now).collect()
     }
 
     /// Unsets all settings that operators have changed, and schedules itself again. Used once the faults are over.

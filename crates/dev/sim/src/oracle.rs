@@ -10,7 +10,7 @@ use crate::process::SimSetup;
 use crate::raft::{PayloadKind, SimLogEntry};
 use redoubt_ha::entry::{TopologyChange, TopologyEntry};
 use redoubt_ha::topology::{Shard, Topology};
-use redoubt_ha::{DeploymentEntry, Epoch, NodeId, Process, ShardId};
+use redoubt_ha::{ControlFormat, DeploymentEntry, Epoch, Fact, NodeId, Process, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
@@ -290,6 +290,16 @@ impl Oracle {
         Ok(())
     }
 
+    /// Checks that a new deployment begins with the switch, and that no controller decides in an earlier format.
+    fn check_format(&self, entry: &TopologyEntry) -> Result<(), String> {
+        // A simulated operator does not wait for the switch.
+        let is_decision = !matches!(entry, TopologyEntry::Fact(Fact::Format(_)) | TopologyEntry::Set { .. });
+        match is_decision && self.topology.format < ControlFormat::NEWEST {
+            true => Err(format!("{entry:?} is decided in control format {}", self.topology.format.0)),
+            false => Ok(()),
+        }
+    }
+
     /// Checks that an installed snapshot equals the result of the entries it replaces.
     pub(crate) fn on_restored(&self, machine: &SimMachine) -> Result<(), String> {
         let Some(running) = &machine.running else { return Ok(()) };
@@ -307,6 +317,7 @@ impl Oracle {
     ) -> Result<(), String> {
         let epochs: BTreeMap<ShardId, Epoch> =
             self.topology.shards.iter().map(|(&id, shard)| (id, shard.epoch)).collect();
+        self.check_format(entry)?;
         let before = self.topology.clone();
         let applied = self.topology.apply(entry, setup.rules);
         if applied.is_ok() {
@@ -331,18 +342,7 @@ impl Oracle {
             Some(running) => {
                 let Some(judged) = self.shards.get_mut(&id) else { return Ok(()) };
                 let (held, all) = (judged.held(&running.data.log), judged.committed.len());
-                let epoch = |log: &[WriteRecord]| log.get(held).map(|record| record.epoch);
-                let is_recovery =
-                    shard.recoveries > before.shards.get(&id).map_or(0, |shard| shard.recoveries);
-                // Format 1 has no ancestry of epochs, so its recovery may choose a copy of an abandoned one.
-                if held < all
-                    && !setup.is_upgraded
-                    && is_recovery
-                    && epoch(&running.data.log) > epoch(&judged.committed)
-                {
-                    judged.lossy = true;
-                    judged.committed.truncate(held);
-                } else if held < all {
+                if held < all {
                     return Err(format!("{primary} is to lead with {held} of {all} acknowledged records"));
                 }
             }

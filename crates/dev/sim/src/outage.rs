@@ -4,8 +4,9 @@ use crate::faults::{PlannedFault, SimFault};
 use crate::files::Fsync;
 use crate::world::{OUTAGE, SimEvent, Simulation};
 use redoubt_effort::EventKinds;
-use redoubt_ha::NodeId;
-use redoubt_ha::topology::Shard;
+use redoubt_ha::topology::{Shard, Topology};
+use redoubt_ha::{ControlFormat, NodeId};
+use std::sync::Arc;
 
 impl Simulation {
     /// May crash a machine soon, because a full sync, a load or a recovery has just begun on `machine`.
@@ -73,5 +74,30 @@ impl Simulation {
             let length = if off.contains(&machine) { OUTAGE } else { self.rng.u64(20_000..500_000) };
             self.crash(machine, false, length);
         }
+        if self.rng.bool() {
+            let format = ControlFormat(self.rng.u8(1..ControlFormat::NEWEST.0));
+            self.rewrite_folders_in(format);
+        }
+    }
+
+    /// Gives all machines, which are off, the Raft snapshot that a release with this control format would have left.
+    fn rewrite_folders_in(&mut self, format: ControlFormat) {
+        let index = self.oracle.agreed();
+        if !self.machines.iter().all(|one| one.disk.raft.as_ref().is_some_and(|raft| raft.log.len() == index))
+        {
+            return;
+        }
+        let mut topology = Topology { format, ..self.oracle.topology.clone() };
+        if format < ControlFormat::V3 {
+            let Topology { uncounted, replacements, caches, pins, .. } = Topology::default();
+            topology = Topology { uncounted, replacements, caches, pins, ..topology };
+        }
+        let facts = Arc::new(topology.clone().into());
+        for raft in self.machines.iter_mut().filter_map(|one| one.disk.raft.as_mut()) {
+            raft.compact(index, &facts, 0);
+        }
+        self.oracle.topology = topology;
+        self.note(|| format!("the folders have control format {}", format.0));
+        self.faults.insert(PlannedFault::EarlierFormat.name());
     }
 }

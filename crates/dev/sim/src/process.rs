@@ -7,8 +7,7 @@ use crate::moves::{KeyMoves, MoveMessage, slot_of};
 use crate::raft::{Raft, RaftMessage, SimMembership};
 use redoubt_ha::bootstrap::BootstrapAttempt;
 use redoubt_ha::commit::CommitTracker;
-use redoubt_ha::entry::TopologyEntry;
-use redoubt_ha::node::{DataOrder, HaInput, HaNode, MessageSender};
+use redoubt_ha::node::{DataOrder, HaNode, MessageSender, NodeInput};
 use redoubt_ha::stored_copy::StoredCopy;
 use redoubt_ha::{Epoch, NodeId, SafetyRule, SafetyRules, ShardId, Timing};
 use std::collections::VecDeque;
@@ -19,7 +18,7 @@ use std::sync::Arc;
 #[derive(Debug, Clone)]
 pub(crate) enum SimMessage {
     Raft(RaftMessage),
-    Node(MessageSender, redoubt_ha::NodeMessage),
+    Node(MessageSender, redoubt_ha::message::ControlMessage),
     Data(DataMessage),
     Request {
         client: usize,
@@ -27,7 +26,7 @@ pub(crate) enum SimMessage {
         ask: SimRequest,
     },
     /// For whoever leads the group.
-    Propose(TopologyEntry),
+    Propose(redoubt_ha::DeploymentEntry),
     /// About a key that moves to another shard.
     Move(MoveMessage),
 }
@@ -93,10 +92,6 @@ pub(crate) struct SimSetup {
     /// Number of machines, the last ones, that vote and hold no data.
     pub(crate) witnesses: usize,
     pub(crate) changes: Option<ChangePlan>,
-    /// False if the deployment stays with control format 1.
-    pub(crate) is_upgraded: bool,
-    /// The format to which an upgraded deployment switches.
-    pub(crate) newest_format: redoubt_ha::ControlFormat,
 }
 
 impl SimSetup {
@@ -143,7 +138,7 @@ pub(crate) struct RunningNode {
     pub(crate) address: usize,
     pub(crate) node: HaNode,
     /// Queued inputs for the node.
-    pub(crate) inputs: VecDeque<HaInput>,
+    pub(crate) inputs: VecDeque<NodeInput>,
     pub(crate) raft: Raft,
     pub(crate) data: DataPlane,
     pub(crate) facts: Arc<redoubt_ha::DeploymentFacts>,

@@ -79,17 +79,9 @@ pub(crate) struct Simulation {
 }
 
 impl Simulation {
-    pub(crate) fn new(
-        seed: u64,
-        rules: SafetyRules,
-        tracing: bool,
-        kind: SimKind,
-        format: redoubt_ha::ControlFormat,
-    ) -> Simulation {
+    pub(crate) fn new(seed: u64, rules: SafetyRules, tracing: bool, kind: SimKind) -> Simulation {
         let mut rng = Rng::with_seed(seed);
-        let mut plan = kind.plan(&mut rng);
-        plan.is_upgraded |= !seed.is_multiple_of(4);
-        plan.newest_format = format;
+        let plan = kind.plan(&mut rng);
         Simulation::of_plan(plan, rng, rules, tracing)
     }
 
@@ -114,8 +106,6 @@ impl Simulation {
             readers: plan.readers,
             witnesses: plan.witnesses,
             changes: plan.changes,
-            is_upgraded: plan.is_upgraded,
-            newest_format: plan.newest_format,
         };
         let clock = |rng: &mut Rng| (rng.u64(0..1_000_000_000), rng.i64(-2000..2000));
         let machines =

@@ -1,7 +1,7 @@
 //! Histories in which everything holds, and, with each rule broken, one in which something does not.
 
 use redoubt_effort::EventDeck;
-use redoubt_sim::{ControlFormat, SafetyRule, SafetyRules, SimKind, SimOutcome, run, run_in_format};
+use redoubt_sim::{SafetyRule, SafetyRules, SimKind, SimOutcome, run};
 use std::ops::Range;
 
 /// The most seeds that a sample may add until each kind of fault has happened.
@@ -101,6 +101,7 @@ missed! {
     rule_6_a_recovery_awaits_better_copies: AwaitCopies in Repairs 181..1_000;
     rule_6_a_full_sync_is_stored_first: StoreFirst in Repairs 0..100;
     rule_6_a_complete_copy_waits_for_nobody: CompleteCopy in Outage 0..100;
+    rule_6_a_recovery_needs_the_ancestry_of_epochs: Ancestry in Branches 0..500;
     rule_7_min_replicas: MinReplicas in Single 0..100;
     rule_8_bootstrap_once: BootstrapOnce in Single 0..10;
     rule_9_hold_on_handover: HoldOnHandover in Single 0..500;
@@ -114,13 +115,6 @@ missed! {
     moved_keys_are_stored_first: StoreMoved in Changes 0..100;
     a_firewall_needs_the_verdict_on_pairs: Contact in Firewalls 0..100;
     a_last_copy_is_set_aside: SetAside in Changes 222..300;
-}
-
-#[test]
-fn a_recovery_needs_the_ancestry_of_epochs() {
-    let fails = |seed: &u64| run_in_format(SimKind::Branches, *seed, ControlFormat(3)).violation.is_some();
-    let seed = (14..500).find(fails).expect("a recovery in format 3 prefers an abandoned epoch");
-    assert_holds(SimKind::Branches, "branches", seed);
 }
 
 #[test]

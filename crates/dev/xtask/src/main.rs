@@ -1,6 +1,5 @@
 //! Developer commands, called as `cargo xtask <command>`.
 
-mod api;
 mod apt;
 mod bench;
 mod dist;
@@ -34,12 +33,6 @@ enum XtaskCommand {
     Tidy,
     /// Runs clippy on all code, the tests of --all included
     Clippy,
-    /// Checks that the crates still have the public API of the released version
-    Api {
-        /// Writes the list of that version's API instead
-        #[arg(long)]
-        write: bool,
-    },
     /// Simulates whole deployments under faults; `sim --help` lists the options
     Sim(PassedOn),
     /// Causes random faults in real deployments and clusters under load; `torture --help` lists the options
@@ -103,7 +96,6 @@ fn run(command: XtaskCommand) -> Result<ExitCode> {
         XtaskCommand::TestKubernetes(options) => kubernetes::run(options),
         XtaskCommand::Tidy => tidy::run(),
         XtaskCommand::Clippy => test::clippy(),
-        XtaskCommand::Api { write } => api::run(write),
         XtaskCommand::Sim(passed) => process::run(process::build_own("redoubt-sim")?.args(passed.arguments)),
         XtaskCommand::Torture(passed) => e2e::torture(passed.arguments),
         XtaskCommand::Bench(passed) => bench::run(&passed.arguments),

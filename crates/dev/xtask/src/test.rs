@@ -110,7 +110,7 @@ fn build_rest(times: &StepTimer, basic: Vec<TestJob>, set_up: Option<SetUp>) -> 
 }
 
 /// Returns the checks that are no tests of a package.
-fn checks() -> Result<[TestJob; 5]> {
+fn checks() -> Result<[TestJob; 4]> {
     let mut examples = whole("test");
     examples.arg("--doc");
     let job = |name, command| TestJob::program(name, command, TestGroup::Computing);
@@ -123,7 +123,6 @@ fn checks() -> Result<[TestJob; 5]> {
         job("examples in the documentation", examples),
         job("tidy", own("tidy")?),
         job("clippy", own("clippy")?),
-        job("public API", own("api")?),
         TestJob::program("training for PGO", own("check-training")?, TestGroup::Servers),
     ])
 }

@@ -3,6 +3,8 @@
 //!
 //! - [`Client`]: a blocking connection to any server. [`remote`] finds one by a URL, through Sentinels too.
 //! - [`PeerClient`]: a server's way to the other nodes of its deployment, for threads and for tasks.
+//!
+//! This crate is private to Redoubt, and changes with any version. Programs use `redoubt-server`.
 
 mod blocking;
 mod dial;

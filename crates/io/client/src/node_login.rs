@@ -33,8 +33,6 @@ struct PairPasswords {
 #[derive(Default)]
 pub struct NodeLogin {
     pairs: RwLock<BTreeMap<NodeId, PairPasswords>>,
-    /// The password that comes from the shared key, while there is one. Nodes of ac13d391 log in with it.
-    shared: RwLock<Option<String>>,
     /// The clients that have logged in as a certain node, by client id.
     clients: Mutex<HashMap<u64, NodeId>>,
     /// The id of the primary that this node follows.
@@ -46,11 +44,6 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 impl NodeLogin {
-    /// Sets the key that all members share, or ends it.
-    pub fn set_shared_key(&self, key: Option<&str>) {
-        *self.shared.write() = key.map(|key| hex(&Sha256::digest(format!("redoubt login {key}"))));
-    }
-
     /// Sets the members, each with the secret that it shares with this node. Returns the ids of the clients that have
     /// logged in as any other node.
     pub fn set_members(&self, me: NodeId, secrets: impl Iterator<Item = (NodeId, Secret)>) -> Vec<u64> {
@@ -83,30 +76,25 @@ impl NodeLogin {
         let node = pairs.iter().find(|(_, pair)| pair.incoming == given).map(|(node, _)| *node);
         self.clients.lock().extend(node.map(|node| (client, node)));
         node.is_some()
-            || self.shared.read().as_ref().is_some_and(|shared| Sha256::digest(shared)[..] == given)
     }
 
     /// Returns the node as which a client has logged in.
-    #[doc(hidden)]
     pub fn node_of(&self, client: u64) -> Option<NodeId> {
         self.clients.lock().get(&client).copied()
     }
 
     /// Returns the ids of the clients that have logged in as this node.
-    #[doc(hidden)]
     pub fn clients_of(&self, node: NodeId) -> Vec<u64> {
         self.clients.lock().iter().filter(|(_, of)| **of == node).map(|(client, _)| *client).collect()
     }
 
     /// Gives a session the login of its link.
-    #[doc(hidden)]
     pub fn inherit(&self, session: u64, link: u64) {
         let node = self.node_of(link);
         self.clients.lock().extend(node.map(|node| (session, node)));
     }
 
     /// True if this node knows the key of that one.
-    #[doc(hidden)]
     pub fn knows(&self, node: NodeId) -> bool {
         self.pairs.read().contains_key(&node)
     }
@@ -170,15 +158,9 @@ mod tests {
     }
 
     #[test]
-    fn the_shared_key_admits_no_node_once_it_has_ended() {
+    fn a_node_without_members_admits_none() {
         let nodes = NodeLogin::default();
         assert_eq!(nodes.for_primary(&values("")), None);
         assert!(!nodes.log_in(1, NODE.as_bytes(), b""));
-        nodes.set_shared_key(Some("key"));
-        let first =
-            NodeCredentials { user: NODE.into(), password: hex(&Sha256::digest("redoubt login key")) };
-        assert!(accepts(&nodes, 1, &first) && !nodes.log_in(1, NODE.as_bytes(), b"key"));
-        nodes.set_shared_key(None);
-        assert!(!accepts(&nodes, 1, &first));
     }
 }

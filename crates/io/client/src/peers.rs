@@ -161,7 +161,6 @@ impl PeerClient {
     }
 
     /// Closes the connections to a node that are kept for `ask`.
-    #[doc(hidden)]
     pub fn close_idle(&self, node: NodeId) {
         self.idle.lock().retain(|(known, _)| known.node != node);
     }

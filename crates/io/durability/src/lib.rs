@@ -1,11 +1,11 @@
 //! Persistence of a server: snapshots and the append-only file.
+//!
+//! This crate is private to Redoubt, and changes with any version. Programs use `redoubt-server`.
 
 pub mod aof;
 mod aof_position;
 mod aside;
-mod compat;
 pub mod disk;
-#[doc(hidden)]
 pub mod loader;
 mod position_commands;
 pub mod received;
@@ -157,7 +157,6 @@ impl Storage {
     ///
     /// # Errors
     /// When the disk refuses, or the append-only file has no base yet.
-    #[doc(hidden)]
     pub fn store_up_to(self: &Arc<Self>, offset: u64) -> Result<bool, &'static str> {
         let (values, saves) = (self.values(), &self.snapshots.saves);
         if self.log.end() < offset {

@@ -3,8 +3,6 @@
 //! For programs that are the server (`redoubt-server`); embedding it in another program needs none of this.
 #![allow(unsafe_code, reason = "plain calls of libc, each with its own argument why it is sound")]
 
-#[allow(deprecated)]
-pub use crate::compat::spare_files;
 use redoubt_config::Values;
 use redoubt_locks::Mutex;
 use std::io;
@@ -176,7 +174,6 @@ pub fn end_huge_pages() {
 }
 
 /// True while the kernel may back this process with new huge pages because of `grown_to`.
-#[doc(hidden)]
 pub fn has_huge_pages() -> bool {
     HAS_HUGE_PAGES.load(Relaxed)
 }

@@ -122,7 +122,6 @@ impl Socket {
     }
 
     /// Makes the connection fail when the peer's machine has taken nothing for this long, also while it is idle.
-    #[doc(hidden)]
     pub fn limit_silence(&self, limit: Duration) -> io::Result<()> {
         let Some(socket) = self.tcp() else { return Ok(()) };
         let interval = (limit / 4).clamp(Duration::from_secs(1), Duration::from_secs(60));

@@ -15,11 +15,11 @@
 //! - `copy`: the state of this server's data, their position in files, and the one routine that replaces them.
 //! - `role`: changes of role, by a command or by the control plane of a deployment. They hold `Replication::change`. Whoever stops a link
 //!   takes `PrimaryLinkState::busy`, so nothing of the primary is applied afterwards.
+//!
+//! This crate is private to Redoubt, and changes with any version. Programs use `redoubt-server`.
 
 pub mod apply;
-#[doc(hidden)]
 pub mod compare;
-mod compat;
 mod conditions;
 mod copy;
 pub mod digest;
@@ -42,7 +42,6 @@ pub use primary::failover::{FailoverArgs as FailoverRequest, NOT_A_REPLICA};
 pub use primary::feed::{Feed, Refill};
 pub use primary::wait::{NO_APPEND_ONLY_FILE, WaitOutcome};
 pub use redoubt_client::{NodeCredentials, NodeLogin};
-#[doc(hidden)]
 pub use redoubt_durability::loader;
 pub use role::reported::ReportedRole;
 pub use role::single::ReplicaofOutcome;

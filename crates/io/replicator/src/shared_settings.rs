@@ -30,7 +30,7 @@ fn value(config: &Config, name: &str) -> Option<String> {
     config.get(&[name]).into_iter().next().map(|(_, value)| value)
 }
 
-/// Encodes the settings as capabilities. Earlier versions require the same number of databases.
+/// Encodes the settings as capabilities. A node of 93318ed2 looks for the digest behind the number of databases.
 fn say(config: &Config, databases: usize) -> [String; 2] {
     let settings = COMMON.iter().filter_map(|name| Some(format!("{name}={}", value(config, name)?)));
     [

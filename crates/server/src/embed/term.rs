@@ -3,10 +3,11 @@
 use super::error::QueryError;
 use super::role::{NodeRole, role};
 use super::value::Value;
-use crate::ha::{Tenure, View};
 use crate::net::workers::WeakWorkers;
 use crate::state::Shared;
+use redoubt_engine::admission::gate::Tenure;
 use redoubt_engine::client::Client;
+use redoubt_node::View;
 use redoubt_os::wait::within;
 use std::fmt;
 use std::sync::Arc;

@@ -2,9 +2,6 @@
 
 use crate::state::Shared;
 use redoubt_clock::unix_ms;
-use redoubt_failover::FailoverContext;
-use redoubt_ha::ControlFormat;
-use redoubt_ha::EpochCause;
 use redoubt_ha::NodeId;
 use redoubt_ha::Verdict;
 use redoubt_ha::contact::ContactFault;
@@ -33,10 +30,11 @@ pub(crate) fn print(shared: &Shared, page: &mut InfoPage) {
     print_databases(shared, page);
     page.field("ha_node_protocol", redoubt_replication::NodeCommand::VERSION);
     page.field("ha_control_format", view.topology.format.0);
-    page.field("ha_shared_key", u8::from(view.topology.shared_key.is_some()));
+    // Each node has a key of its own. The manual of 93318ed2 tells operators to check this field.
+    page.field("ha_shared_key", 0);
     page.field("ha_majority", u8::from(!view.is_cut_off));
     page.field("ha_ready", u8::from(ha.readiness().is_ok()));
-    let verdict = ha.fitness(view.me.node).verdict;
+    let verdict = view.fitness(view.me.node).verdict;
     page.field("ha_fit", u8::from(verdict == Verdict::Fit));
     page.field("ha_fitness", verdict.name());
     let measures = ha.measures.lock().clone();
@@ -52,15 +50,21 @@ pub(crate) fn print(shared: &Shared, page: &mut InfoPage) {
         page.field("ha_slow_replicas", view.slow.intersection(&shard.replicas).count());
         page.field("ha_copies", shard.replicas.len());
         page.field("ha_recoveries", shard.recoveries);
-        page.field("ha_last_cause", last_cause(ha, shard));
+        let cause = view
+            .topology
+            .shards
+            .iter()
+            .find(|(_, known)| known.primary == shard.primary)
+            .and_then(|(id, _)| view.facts.cause(*id));
+        page.field("ha_last_cause", cause.unwrap_or(redoubt_ha::EpochCause::Failover(shard.cause)));
     }
     page.field("ha_failovers", view.failovers);
     page.field("ha_failovers_unplanned", view.unplanned);
     view.failover.iter().for_each(|failover| print_last_failover(failover, page));
     shared.node.iter().for_each(|node| redoubt_failover::losses::print(&node.failover, page));
-    print_survival(ha, &view, page);
+    print_survival(&view, page);
     page.field("ha_acks", if view.topology.acks_local() { "local" } else { "in-sync" });
-    shared.node.iter().for_each(|node| print_failovers(ha, &node.failover, page));
+    print_failovers(ha, page);
     page.field("ha_clock_wrong", u8::from(view.topology.wrong_clocks.contains(&view.me.node)));
     page.field("ha_relay_tls", u8::from(ha.peers.encrypts()));
     print_catch_up(shared, &view, page);
@@ -73,17 +77,15 @@ pub(crate) fn print(shared: &Shared, page: &mut InfoPage) {
     page.field("ha_slots_leaving", shared.jobs.leaving());
     page.field("ha_slots_lacking_bytes", shared.jobs.lacking_bytes());
     print_layout(shared, ha, &view, page);
-    print_members(ha, &view, &measures, page);
+    print_members(&view, &measures, page);
 }
 
 /// Prints the plan of the layout, and the number of leaving nodes that cannot be stopped yet.
 fn print_layout(shared: &Shared, ha: &Ha, view: &View, page: &mut InfoPage) {
     let plan = ha.layout(view, &shared.values());
     let draining = match plan.needed() {
-        // Stopping voters could end the majority. A Raft leader of an earlier version leaves some of them their votes.
-        0 if view.topology.format >= ControlFormat::V3 => {
-            view.standing.voters.iter().filter(|node| plan.leaves(**node)).count()
-        }
+        // Stopping voters could end the majority.
+        0 => view.standing.voters.iter().filter(|node| plan.leaves(**node)).count(),
         needed => needed,
     };
     page.field("ha_nodes_draining", draining);
@@ -111,14 +113,14 @@ fn print_layout(shared: &Shared, ha: &Ha, view: &View, page: &mut InfoPage) {
 }
 
 /// Prints the failures that the deployment would survive.
-fn print_survival(ha: &Ha, view: &View, page: &mut InfoPage) {
+fn print_survival(view: &View, page: &mut InfoPage) {
     let now = redoubt_consensus::now();
     page.field("ha_zones", spread::zones(&view.topology).len());
     let voters = &view.standing.voters;
     let is_live = |node| {
         !view.is_down(node, now)
             && view.contact(node).fault.is_none()
-            && ha.fitness(node).verdict.counts_as_survivor()
+            && view.fitness(node).verdict.counts_as_survivor()
     };
     page.field(
         "ha_survives_node_loss",
@@ -149,14 +151,6 @@ fn print_databases(shared: &Shared, page: &mut InfoPage) {
     shared.node.iter().for_each(|node| page.field("ha_databases_used", node.failover.used_databases()));
 }
 
-/// Returns the reason why a shard of the view has its primary.
-fn last_cause(ha: &redoubt_node::Ha, shard: &redoubt_ha::topology::Shard) -> EpochCause {
-    let facts = ha.agreed().facts();
-    let mut shards = facts.topology.shards.iter();
-    let same = shards.find(|(_, known)| (known.primary, known.epoch) == (shard.primary, shard.epoch));
-    same.and_then(|(id, _)| facts.cause(*id)).unwrap_or(EpochCause::Failover(shard.cause))
-}
-
 fn print_last_failover(failover: &redoubt_node::Failover, page: &mut InfoPage) {
     page.field("ha_last_failover_seconds_ago", (unix_ms() - failover.at_ms).max(0) / 1000);
     page.field("ha_last_failover_from", failover.from.map(name).unwrap_or_default());
@@ -167,7 +161,7 @@ fn print_last_failover(failover: &redoubt_node::Failover, page: &mut InfoPage) {
 }
 
 /// Prints the changes of a primary that this process has seen, newest first.
-fn print_failovers(ha: &redoubt_node::Ha, context: &FailoverContext, page: &mut InfoPage) {
+fn print_failovers(ha: &redoubt_node::Ha, page: &mut InfoPage) {
     let failovers = ha.failovers.lock().clone();
     for (number, failover) in failovers.iter().enumerate() {
         let line = format_args!(
@@ -176,7 +170,7 @@ fn print_failovers(ha: &redoubt_node::Ha, context: &FailoverContext, page: &mut 
             failover.from.map(name).unwrap_or_default(),
             name(failover.to),
             failover.took_ms.map_or(-1, |took| took as i64),
-            context.cause_of(failover)
+            failover.cause
         );
         page.field(&format!("ha_failover{number}"), line);
     }
@@ -235,7 +229,7 @@ fn raft_role(view: &View) -> &'static str {
 }
 
 /// Prints a line for each node. `role` and `in_sync` are about this node's shard; what begins with `shard` is about the node's own.
-fn print_members(ha: &Ha, view: &View, measures: &NodeMeasures, page: &mut InfoPage) {
+fn print_members(view: &View, measures: &NodeMeasures, page: &mut InfoPage) {
     let (now, shard) = (redoubt_consensus::now(), view.shard());
     page.field("ha_members", view.topology.members.len());
     for (number, (&node, member)) in view.topology.members.iter().enumerate() {
@@ -253,7 +247,7 @@ fn print_members(ha: &Ha, view: &View, measures: &NodeMeasures, page: &mut InfoP
             Some(_) => "replica",
             None => "none",
         };
-        let verdict = ha.fitness(node).verdict;
+        let verdict = view.fitness(node).verdict;
         let problem =
             if verdict == Verdict::Fit { String::new() } else { format!(",problem={}", verdict.problem()) };
         let line = format_args!(

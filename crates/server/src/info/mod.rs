@@ -13,7 +13,7 @@ mod sums;
 
 pub(crate) use memory::{AllocatorStats, ratio, resident_bytes};
 pub(crate) use node::{mode, shows_cluster};
-pub use redoubt_engine::monitoring::rates::{PerSecond, Rates, Totals};
+use redoubt_engine::monitoring::rates::PerSecond;
 pub(crate) use sums::{is_summed, sum_parts};
 
 use crate::state::Shared;

@@ -8,7 +8,7 @@ mod newest;
 mod reload;
 
 pub use redoubt_durability::loader::{LoadError, Options, load};
-pub use redoubt_engine::data::loading::{Loaded, Loading, Progress};
+use redoubt_engine::data::loading::Loaded;
 pub(crate) use reload::{ReloadOptions, load_append_only, reload};
 
 use newest::LoadSource;

@@ -12,7 +12,7 @@ use redoubt_commands::table::{self, Command};
 use redoubt_commands::{Args, CommandError};
 use redoubt_engine::client::flag;
 use redoubt_engine::session::{OpResult, RunStatus, TrackingMode, TrackingState};
-use redoubt_forwarding::listening::{NodeNews, PRIMARY_MESSAGES, WITNESS_MESSAGES};
+use redoubt_forwarding::listening::{NodeNews, WITNESS_MESSAGES};
 use redoubt_ha::NodeId;
 use redoubt_ha::topology::Shard;
 use redoubt_node::{Ha, View};
@@ -206,18 +206,15 @@ pub(super) fn run_part(call: &mut ServerCall<'_, '_>, at: usize) -> OpResult {
 pub(super) fn send_news(call: &mut ServerCall<'_, '_>, name: &[u8]) -> OpResult {
     if name == WITNESS_MESSAGES.as_bytes() {
         call.reply().ok();
-        call.shared.hub.add_primary_tap(call.session.client());
+        call.shared.hub.add_tap(call.session.client());
         return Ok(RunStatus::Done);
     }
-    let mut kinds = NodeNews::ALL.into_iter().chain([(NodeNews::Messages, PRIMARY_MESSAGES)]);
-    let (kind, name) = kinds.find(|(_, known)| known.as_bytes() == name).ok_or(CommandError::Syntax)?;
+    let found = NodeNews::ALL.into_iter().find(|(_, known)| known.as_bytes() == name);
+    let (kind, _) = found.ok_or(CommandError::Syntax)?;
     call.client().set(flag::ONE_SERVER, true);
     call.reply().ok();
     match kind {
         NodeNews::Calls => call.session.monitor(),
-        NodeNews::Messages if name == PRIMARY_MESSAGES => {
-            call.shared.hub.add_primary_tap(call.session.client())
-        }
         NodeNews::Messages => call.shared.hub.add_tap(call.session.client()),
         NodeNews::Keys => {
             call.session.set_resp3(true, call.batch.output);

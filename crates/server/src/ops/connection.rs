@@ -1,7 +1,6 @@
 //! PING, ECHO, SELECT, AUTH, HELLO, QUIT, RESET, READONLY, READWRITE, and TIME.
 
 use super::ServerCall;
-use crate::ha::PORT_QUESTION;
 use crate::info::mode;
 use crate::role::reported_role;
 use crate::role::shows_sole_primary;
@@ -13,6 +12,7 @@ use redoubt_engine::admission::errors::TOO_MANY;
 use redoubt_engine::client::flag;
 use redoubt_engine::session::{OpResult, RunStatus};
 use redoubt_engine::version::announced;
+use redoubt_failover::PORT_QUESTION;
 use redoubt_replicator::ReportedRole;
 use redoubt_resp::Reply;
 use std::time::Duration;

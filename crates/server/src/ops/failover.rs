@@ -12,7 +12,7 @@ use std::time::Duration;
 pub(super) fn fail_over_to(call: &mut ServerCall<'_, '_>, to: Option<NodeId>) -> OpResult {
     let Some(ha) = &call.shared.ha else { return Err(CommandError::NO_CLUSTER) };
     let refused = |why: String| CommandError::owned(format!("ERR {why}"));
-    ha.may_fail_over(&ha.view(), to).map_err(refused)?;
+    ha.view().may_fail_over(to).map_err(refused)?;
     if !call.batch.ctx.may_block {
         ha.fail_over(to).map_err(refused)?;
         call.reply().ok();

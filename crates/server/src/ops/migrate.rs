@@ -3,7 +3,6 @@
 //! Clients go on meanwhile. A key is removed here once the other server has it as it is; if it has changed since, it is sent again.
 
 use super::{ServerCall, cluster};
-use crate::ha::View;
 use crate::state::Shared;
 use redis_protocol::resp2::types::OwnedFrame;
 use redoubt_client::remote::Client;
@@ -14,6 +13,7 @@ use redoubt_engine::admission::errors::READ_ONLY;
 use redoubt_engine::background::foreign_keys::remove_if;
 use redoubt_engine::session::{OpResult, RunStatus};
 use redoubt_ha::NodeId;
+use redoubt_node::View;
 use redoubt_persistence::rdb;
 use redoubt_store::{Key, Txn, WatchMark, slot_of};
 use std::sync::Arc;

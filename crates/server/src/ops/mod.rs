@@ -4,7 +4,6 @@
 mod acl;
 mod all_nodes;
 pub(crate) mod backup;
-mod by_name;
 mod client;
 mod client_filter;
 mod client_tracking;
@@ -105,7 +104,6 @@ fn run_here(op: ServerOp, call: &mut ServerCall<'_, '_>) -> OpResult {
     let (shared, args, is_part) = (call.shared, call.args, call.forwarding.is_part);
     let values = call.batch.values;
     let outcome: Result<(), CommandError> = match op {
-        ServerOp::BY_NAME => return by_name::run(call),
         ServerOp::Acl(op) => return acl::run(call, op),
         ServerOp::Client(op) => return client::run(call, op),
         ServerOp::Cluster(op) => return cluster::run(call, op),

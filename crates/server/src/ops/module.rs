@@ -5,7 +5,7 @@ use redoubt_commands::operation::ModuleOp;
 use redoubt_commands::specs::module::BUILT_IN;
 use redoubt_resp::Reply;
 
-pub(super) const NO_MODULES: CommandError = CommandError::text("ERR Redoubt does not load modules");
+const NO_MODULES: CommandError = CommandError::text("ERR Redoubt does not load modules");
 
 /// Answers the modules that are built in.
 pub(super) fn reply_list(reply: &mut Reply<'_>) {

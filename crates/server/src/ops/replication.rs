@@ -2,7 +2,6 @@
 
 use super::ServerCall;
 use super::failover::fail_over_to;
-use crate::ha::{FOLLOW, Ha};
 use crate::role::reported_role;
 use crate::role::shows_sole_primary;
 use crate::state::{NodeContexts, Shared};
@@ -15,13 +14,15 @@ use redoubt_engine::client::Client;
 use redoubt_engine::client::flag;
 use redoubt_engine::commit::drain::WriteHold;
 use redoubt_engine::session::{OpResult, ReplyMode, RunStatus};
+use redoubt_failover::FOLLOW;
 use redoubt_failover::agreed_settings::agree;
 use redoubt_failover::verification;
 use redoubt_forwarding::may_forward;
 use redoubt_ha::NodeId;
+use redoubt_node::Ha;
+use redoubt_replication::NodeCommand;
 use redoubt_replication::ReplconfAction;
 use redoubt_replication::ReplconfState;
-use redoubt_replication::{NodeCommand, NodeVerb};
 use redoubt_replicator::Feed;
 use redoubt_replicator::{
     FailoverRequest, NO_APPEND_ONLY_FILE, NOT_A_REPLICA, PendingWait, ReplicaofOutcome, ReportedRole,
@@ -104,7 +105,7 @@ fn replconf(call: &mut ServerCall<'_, '_>) -> OpResult {
     if args.len() == 3 && args.is(1, "BACKUP") {
         return super::backup::replconf(call);
     }
-    let verb = NodeVerb::parse(args.rest(1)).map_err(|error| CommandError::owned(error.to_string()))?;
+    let verb = NodeCommand::parse(args.rest(1)).map_err(|error| CommandError::owned(error.to_string()))?;
     if let Some(outcome) = verb.and_then(|(verb, first)| from_node(call, verb, 1 + first)) {
         return outcome;
     }
@@ -137,10 +138,14 @@ fn replconf(call: &mut ServerCall<'_, '_>) -> OpResult {
     Ok(RunStatus::Done)
 }
 
-/// Runs a verb between nodes that is no `NodeCommand`; `None` if its arguments do not fit.
-fn run_later_verb(call: &mut ServerCall<'_, '_>, verb: NodeVerb, arguments: &[&[u8]]) -> Option<OpResult> {
+/// Answers a question of another node or of an operator; `None` for any other verb, or if the arguments do not fit.
+fn answer_question(
+    call: &mut ServerCall<'_, '_>,
+    verb: NodeCommand,
+    arguments: &[&[u8]],
+) -> Option<OpResult> {
     match (verb, arguments) {
-        (NodeVerb::HasReported, [deployment, node]) => {
+        (NodeCommand::HasReported, [deployment, node]) => {
             Some(check_deployment(call, deployment).and_then(|()| {
                 let has_reported =
                     redoubt_forwarding::subscribers::has_reported(&call.shared.node()?.forwarding, node)?;
@@ -148,18 +153,20 @@ fn run_later_verb(call: &mut ServerCall<'_, '_>, verb: NodeVerb, arguments: &[&[
                 Ok(RunStatus::Done)
             }))
         }
-        (NodeVerb::Committed, [deployment]) => Some(check_deployment(call, deployment).and_then(|()| {
+        (NodeCommand::Committed, [deployment]) => Some(check_deployment(call, deployment).and_then(|()| {
             let shared = Arc::clone(call.shared);
             answer_later(call, "committed", move |_| super::backup::report_committed(&shared))
         })),
-        (NodeVerb::Weight, [deployment, ranges]) => Some(check_deployment(call, deployment).and_then(|()| {
-            let ranges = String::from_utf8_lossy(ranges).into_owned();
-            answer_later(call, "weight", move |node| {
-                redoubt_cluster::weight_report(&node.cluster, &ranges)
-                    .map_err(|why| CommandError::owned(format!("ERR {why}")))
-            })
-        })),
-        (NodeVerb::Removal, []) => {
+        (NodeCommand::Weight, [deployment, ranges]) => {
+            Some(check_deployment(call, deployment).and_then(|()| {
+                let ranges = String::from_utf8_lossy(ranges).into_owned();
+                answer_later(call, "weight", move |node| {
+                    redoubt_cluster::weight_report(&node.cluster, &ranges)
+                        .map_err(|why| CommandError::owned(format!("ERR {why}")))
+                })
+            }))
+        }
+        (NodeCommand::Removal, []) => {
             Some(answer_later(call, "removal", |node| Ok(redoubt_cluster::removal_report(&node.cluster))))
         }
         _ => None,
@@ -168,15 +175,17 @@ fn run_later_verb(call: &mut ServerCall<'_, '_>, verb: NodeVerb, arguments: &[&[
 
 /// Runs a command of another node, whose arguments begin at index `first`. Returns nothing if it does not apply to this
 /// server or connection, or is part of a replica's handshake.
-fn from_node(call: &mut ServerCall<'_, '_>, verb: NodeVerb, first: usize) -> Option<OpResult> {
+fn from_node(call: &mut ServerCall<'_, '_>, command: NodeCommand, first: usize) -> Option<OpResult> {
     let ha = call.shared.ha.as_ref()?;
     let arguments = call.args.rest(first);
-    if !verb.is_open_to_user(arguments, call.forwarding.is_forwarded)
+    if !command.is_open_to_user(arguments, call.forwarding.is_forwarded)
         && let Err(refusal) = call.require_node()
     {
         return Some(Err(refusal));
     }
-    let Some(command) = verb.command() else { return run_later_verb(call, verb, arguments) };
+    if let Some(answer) = answer_question(call, command, arguments) {
+        return Some(answer);
+    }
     Some(match (command, arguments) {
         (NodeCommand::Verify, []) => {
             answer_later(call, "verify-all", |node| Ok(verification::verify_all(&node.failover)))
@@ -222,11 +231,7 @@ fn from_node(call: &mut ServerCall<'_, '_>, verb: NodeVerb, first: usize) -> Opt
             call.reply().ok();
             Ok(RunStatus::Done)
         }),
-        (NodeCommand::Forward | NodeCommand::Channels | NodeCommand::Link, _)
-            if !may_forward(ha, &ha.view(), call.client().id) =>
-        {
-            Ok(RunStatus::Close)
-        }
+        (NodeCommand::Link, _) if !may_forward(ha, &ha.view(), call.client().id) => Ok(RunStatus::Close),
         _ => return run_for_node(call, command, first),
     })
 }
@@ -261,23 +266,18 @@ fn run_for_node(call: &mut ServerCall<'_, '_>, command: NodeCommand, first: usiz
     let is_filling = call.forwarding.filled.is_some();
     let done = |()| RunStatus::Done;
     Some(match (command, args.rest(first)) {
-        (NodeCommand::Forward, [deployment]) => begin_forwarded(call, deployment).map(done),
         (NodeCommand::Rewind, arguments) => begin_feed(call, true, |shared, client, peer| {
             shared.replication.serve_rewind(shared, client, peer, arguments)
         })
         .map(done),
-        (NodeCommand::User, [name]) => speak_for(call, name).map(done),
         // The call it was about was answered meanwhile.
         (NodeCommand::Unblock, [_]) if call.forwarding.is_forwarded => Ok(RunStatus::Done),
-        (NodeCommand::Messages, [deployment]) => check_deployment(call, deployment).map(|()| {
-            match in_cluster {
-                true => call.forwarding.tells_messages = true,
-                false => call.shared.hub.add_tap(call.session.client()),
-            }
+        (NodeCommand::Messages, [deployment]) if in_cluster => check_deployment(call, deployment).map(|()| {
+            call.forwarding.tells_messages = true;
             call.reply().ok();
             RunStatus::Done
         }),
-        (NodeCommand::SlotStream, [deployment, rest @ ..]) if in_cluster && matches!(rest.len(), 6 | 8) => {
+        (NodeCommand::SlotStream, [deployment, rest @ ..]) if in_cluster && rest.len() == 8 => {
             check_deployment(call, deployment).and_then(|()| super::cluster::begin_taking(call, first))
         }
         (NodeCommand::SlotsEnd, [_, _]) if is_filling => super::cluster::end_taking(call, first, false),
@@ -286,14 +286,11 @@ fn run_for_node(call: &mut ServerCall<'_, '_>, command: NodeCommand, first: usiz
         }
         (NodeCommand::SlotsDigest, [_, _, _, ..]) if is_filling => super::cluster::compare_taken(call, first),
         (NodeCommand::SlotsSeal, [_]) if is_filling => super::cluster::seal_taken(call, first),
-        (NodeCommand::Channels | NodeCommand::Link, [deployment]) => {
-            check_deployment(call, deployment).map(|()| {
-                call.forwarding.has_channels = true;
-                call.forwarding.is_legacy_link = command == NodeCommand::Channels;
-                call.reply().ok();
-                RunStatus::Done
-            })
-        }
+        (NodeCommand::Link, [deployment]) => check_deployment(call, deployment).map(|()| {
+            call.forwarding.is_link = true;
+            call.reply().ok();
+            RunStatus::Done
+        }),
         (NodeCommand::Subscribers, [deployment, report @ ..]) => check_deployment(call, deployment)
             .and_then(|()| {
                 redoubt_forwarding::subscribers::store_report(
@@ -345,31 +342,6 @@ fn send_report(
 fn check_deployment(call: &ServerCall<'_, '_>, cluster: &[u8]) -> Result<(), CommandError> {
     let is_ours = call.shared.ha.as_ref().is_some_and(|ha| ha.is_of(cluster));
     if is_ours { Ok(()) } else { Err(CommandError::text("ERR this node belongs to another deployment")) }
-}
-
-/// Switches a node's connection to the user `name`, as whom that node has logged in a client. The connection has no other
-/// rights than that user's until the node logs in again.
-fn speak_for(call: &mut ServerCall<'_, '_>, name: &[u8]) -> Result<(), CommandError> {
-    // As in Redis, a user that is off keeps the clients it has. A new user may be known here in a moment.
-    let users = call.shared.acl.users();
-    call.session
-        .become_user(users.get(name).ok_or(CommandError::text("WRONGPASS this node has no such user"))?);
-    call.forwarding.is_node = false;
-    call.reply().ok();
-    Ok(())
-}
-
-/// Marks this connection as one on which another node forwards a client. Commands that cannot run here are not forwarded
-/// again.
-fn begin_forwarded(call: &mut ServerCall<'_, '_>, cluster: &[u8]) -> Result<(), CommandError> {
-    let shared = call.shared;
-    check_deployment(call, cluster)?;
-    call.forwarding.begin_forwarded(call.session.client(), &shared.forward);
-    shared.note_node(call.client(), true);
-    // What the client wrote before went on another connection: WAIT is about that, too.
-    call.session.set_written(shared.log.end());
-    call.reply().ok();
-    Ok(())
 }
 
 fn psync(call: &mut ServerCall<'_, '_>, psync: Option<(&[u8], i64)>) -> Result<(), CommandError> {

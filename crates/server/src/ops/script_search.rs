@@ -2,7 +2,6 @@
 
 use super::ServerCall;
 use super::patience::{ASK_AGAIN, deadline};
-use redoubt_client::PeerError;
 use redoubt_commands::CommandError;
 use redoubt_engine::core::Core;
 use redoubt_engine::session::RunStatus;
@@ -43,12 +42,7 @@ pub(crate) fn search(
         let request = ha.node_request(NodeCommand::Part, &Vec::from_iter(words.map(str::as_bytes)));
         let outcomes = ha.ask_each(nodes.iter().map(|(_, to)| (to.clone(), request.clone())), is_awaited);
         for ((shard, _), outcome) in nodes.iter().zip(outcomes) {
-            let answer = match outcome {
-                Ok(answer) => answer,
-                // A node of df047ffd does not know the question.
-                Err(PeerError::Reply(text)) if text.contains("syntax error") => Vec::new(),
-                Err(_) => continue,
-            };
+            let Ok(answer) = outcome else { continue };
             answered.insert(*shard);
             for [hash, body, age] in elements(&answer).as_chunks().0 {
                 // A SCRIPT FLUSH that this shard has run may have yet to reach that one.

@@ -2,7 +2,6 @@
 
 use super::{ServerCall, info};
 use crate::drain::is_stack_exchange;
-use crate::ha::{Request, View};
 use crate::state::Shared;
 use redoubt_commands::operation::{SentinelOp, SentinelQuery};
 use redoubt_commands::table::unknown_command;
@@ -10,6 +9,7 @@ use redoubt_commands::{Args, CommandError};
 use redoubt_config::Values;
 use redoubt_engine::client::job::BackgroundJob;
 use redoubt_engine::session::{OpResult, RunStatus};
+use redoubt_node::{Request, View};
 use redoubt_resp::Reply;
 use redoubt_sentinel::{self as sentinel, ReportTime, SentinelFields, SentinelView, run_id};
 use redoubt_store::glob;
@@ -173,7 +173,7 @@ fn info_cache(call: &mut ServerCall<'_, '_>, sentinels: &SentinelView<'_>, keys:
 
 async fn fail_over(shared: &Shared) -> Result<(), CommandError> {
     let Some(ha) = &shared.ha else { return Err(NO_GOOD_REPLICA) };
-    ha.may_fail_over(&ha.view(), None).map_err(|why| CommandError::owned(format!("ERR {why}")))?;
+    ha.view().may_fail_over(None).map_err(|why| CommandError::owned(format!("ERR {why}")))?;
     let answer = ha.request(|done| Request::Failover { to: None, leaving: false, done }).await;
     // As in Redis, the primary need not agree.
     let answer = if answer.is_ok() { ha.request(|done| Request::Force { done }).await } else { answer };

@@ -3,8 +3,8 @@
 use redoubt_commands::keys::{KeyAt, KeyList, keys_of};
 use redoubt_commands::spec::{Propagate, Run, internal};
 use redoubt_commands::{Args, Command, Context, Settings, find};
+use redoubt_replicator::digest::Digest;
 use redoubt_resp::Reply;
-use redoubt_server::digest::Digest;
 use redoubt_store::{Keyspace, Touch, Txn, ValueRef};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -105,7 +105,7 @@ pub(crate) fn settings(conversation: &Conversation) -> Settings {
 
 /// Returns the default settings, with these names and values.
 pub(crate) fn settings_of<'s>(changes: impl IntoIterator<Item = (&'s str, &'s str)>) -> Settings {
-    let mut config = redoubt_server::config::Config::new();
+    let mut config = redoubt_config::Config::new();
     for (name, value) in changes {
         config = config.with(name, value).expect("the settings are valid");
     }

@@ -5,10 +5,11 @@ mod room;
 
 use crate::common::{LOCAL, config_of, connect};
 use calls::{CallDrawer, KEYS, KINDS};
+use redoubt_durability::loader;
+use redoubt_durability::snapshot::{Format, Purpose, SnapshotError, Target};
 use redoubt_persistence::rdb::Options;
-use redoubt_server::apply::{Applier, Origin};
-use redoubt_server::snapshot::{Format, Purpose, SnapshotError, Target};
-use redoubt_server::{Handle, Server, load};
+use redoubt_replicator::apply::{Applier, Origin};
+use redoubt_server::{Handle, Server};
 use redoubt_tests::TestClient;
 use std::collections::BTreeMap;
 use std::io;
@@ -76,8 +77,8 @@ impl SteppedSnapshot {
         self.outcome.recv().expect("a snapshot ends")?;
         let server = start();
         if self.bytes.starts_with(b"REDIS") {
-            let options = load::Options { verify: true, keep_expired: true, ..load::Options::default() };
-            load::load(server.shared(), &self.bytes[..], "the snapshot", &options).expect("an RDB file");
+            let options = loader::Options { verify: true, keep_expired: true, ..loader::Options::default() };
+            loader::load(server.shared(), &self.bytes[..], "the snapshot", &options).expect("an RDB file");
         } else {
             let mut applier = Applier::new(server.shared(), Origin::Loading);
             applier.feed(&mut self.bytes).expect("commands");

@@ -3,10 +3,10 @@
 use super::calls::{self, KINDS};
 use super::{SteppedSnapshot, assert_contents, contents, start};
 use crate::common::{LOCAL, config_of, connect, eventually};
+use redoubt_durability::snapshot::{Format, Purpose, SnapshotError};
+use redoubt_engine::log::frame;
 use redoubt_persistence::rdb::Options;
-use redoubt_server::apply::{Applier, Origin};
-use redoubt_server::log::frame;
-use redoubt_server::snapshot::{Format, Purpose, SnapshotError};
+use redoubt_replicator::apply::{Applier, Origin};
 use redoubt_server::{Handle, Server};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;

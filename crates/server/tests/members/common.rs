@@ -1,10 +1,10 @@
 //! Members of a deployment in this process, whose roles a test decides.
 
 use crate::common::{LOCAL, config_of, connect, eventually};
+use redoubt_engine::log::ReleaseGate;
 use redoubt_ha::{Epoch, Incarnation, NodeId, Process, ShardId, ShardPosition};
 use redoubt_persistence::disk::faults::Disk;
-use redoubt_server::log::ReleaseGate;
-use redoubt_server::replication::{Membership, Watcher};
+use redoubt_replicator::{Membership, Watcher};
 use redoubt_server::{Handle, Server};
 use redoubt_tests::{TestClient, TestReply};
 use std::sync::{Arc, Mutex};

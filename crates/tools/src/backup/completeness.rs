@@ -1,7 +1,7 @@
 //! Decides whether some files are all the files of one backup. No I/O.
 
 use super::shard_files::{FileOrigin, SLOTS};
-use redoubt_server::remote::slot_of;
+use redoubt_client::remote::slot_of;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 

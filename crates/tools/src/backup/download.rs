@@ -2,8 +2,8 @@
 
 use crate::connection::{InfoFacts, RefusalKind, RemoteError, RemoteServer};
 use crate::progress::{ProgressLine, mebibytes};
-use redoubt_server::config::Source;
-use redoubt_server::remote::{Frame, Header, Payload, header, text};
+use redoubt_client::remote::{Frame, Header, Payload, header, text};
+use redoubt_config::Source;
 use redoubt_status::ServerInfo;
 
 const NEXT: [&str; 3] = ["REPLCONF", "backup", "next"];

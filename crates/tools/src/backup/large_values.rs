@@ -1,9 +1,9 @@
 //! Reads a value back that was put together from parts, and compares its content with the backup's.
 
 use crate::connection::{RefusalKind, RemoteError, RemoteServer};
-use redoubt_server::persistence::rdb::KeyRecord;
-use redoubt_server::remote::{Frame, text};
-use redoubt_server::store::{StreamId, ValueRef};
+use redoubt_client::remote::{Frame, text};
+use redoubt_persistence::rdb::KeyRecord;
+use redoubt_store::{StreamId, ValueRef};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Most elements, and most bytes beyond the last element, that one call reads.

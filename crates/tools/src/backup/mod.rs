@@ -22,7 +22,7 @@ use crate::connection::{LoginArgs, RemoteError, RemoteServer};
 use crate::encryption::TlsArgs;
 use crate::error::ToolError;
 use crate::progress::{ProgressLine, mebibytes};
-use redoubt_server::config::Source;
+use redoubt_config::Source;
 use sender::ExistingKeyPolicy;
 pub(crate) use setup::SETUP_FIELD;
 use setup::SetupChoice;

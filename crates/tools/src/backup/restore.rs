@@ -8,10 +8,10 @@ use crate::connection::RemoteServer;
 use crate::holdings::{HoldingKind, ServerHoldings, indexes};
 use crate::migrate::nodes::{primaries, shards};
 use crate::migrate::requirements::without_evictions;
-use redoubt_server::config::Source;
-use redoubt_server::persistence::rdb::Record;
-use redoubt_server::remote::slot_of;
-use redoubt_server::store::search::codec::UNREADABLE_FIELD;
+use redoubt_client::remote::slot_of;
+use redoubt_config::Source;
+use redoubt_persistence::rdb::Record;
+use redoubt_store::search::codec::UNREADABLE_FIELD;
 
 /// Keys that are named of those left out.
 const UNKNOWN_NAMED: u64 = 100;

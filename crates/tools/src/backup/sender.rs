@@ -3,13 +3,13 @@
 use super::large_values::{ValueCheck, end_of, time_of, unix_ms};
 use crate::connection::{RefusalKind, RemoteServer, probe_key};
 use crate::migrate::requirements::{TargetRequirements, ValueTransfer, payload_version, readable_payload};
-use redoubt_server::log::frame;
-use redoubt_server::persistence::PartPlace;
-use redoubt_server::persistence::aof::write_key_part;
-use redoubt_server::persistence::rdb::{KeyRecord, RestoreCall, VERSION_MIN_WRITTEN, dump, dump_as};
-use redoubt_server::remote::{Frame, slot_of, text};
-use redoubt_server::store::ValueRef;
-use redoubt_server::store::search::OwnedCall;
+use redoubt_client::remote::{Frame, slot_of, text};
+use redoubt_engine::log::frame;
+use redoubt_persistence::PartPlace;
+use redoubt_persistence::aof::write_key_part;
+use redoubt_persistence::rdb::{KeyRecord, RestoreCall, VERSION_MIN_WRITTEN, dump, dump_as};
+use redoubt_store::ValueRef;
+use redoubt_store::search::OwnedCall;
 use std::io::Write;
 
 /// Calls that are sent before the first answer is read, and bytes.

@@ -3,10 +3,10 @@
 
 use super::s3::S3Folder;
 use super::{TransferOptions, connect, save};
+use redoubt_config::Source;
 use redoubt_fsync::sync_folder;
-use redoubt_server::config::Source;
-use redoubt_server::persistence::rdb::{Reader, Record};
-use redoubt_server::store::EncodingLimits;
+use redoubt_persistence::rdb::{Reader, Record};
+use redoubt_store::EncodingLimits;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Read};

@@ -3,8 +3,8 @@
 use super::sender::ExistingKeyPolicy;
 use crate::connection::{InfoFacts, RemoteServer};
 use crate::migrate::nodes::primaries;
-use redoubt_server::config::{Config, Effect, SETTINGS, Scope};
-use redoubt_server::remote::{Frame, text};
+use redoubt_client::remote::{Frame, text};
+use redoubt_config::{Config, Effect, SETTINGS, Scope};
 use redoubt_status::FENCE_MIN;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;

@@ -1,8 +1,8 @@
 //! The files of a cluster's backup: their names, and the label that says which of them belong together.
 
-use redoubt_server::persistence::rdb::{Options, Reader, Record, Writer};
-use redoubt_server::remote::slot_of;
-use redoubt_server::store::EncodingLimits;
+use redoubt_client::remote::slot_of;
+use redoubt_persistence::rdb::{Options, Reader, Record, Writer};
+use redoubt_store::EncodingLimits;
 use std::fs::{self, File};
 use std::path::Path;
 

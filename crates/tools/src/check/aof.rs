@@ -2,11 +2,11 @@
 
 use super::{Console, rdb, tells_version};
 use crate::files::{folder_of, sync_name, unused_name};
-use redoubt_server::aof::lock_for_repair;
-use redoubt_server::config::os_reason;
-use redoubt_server::disk::DiskFolder;
-use redoubt_server::persistence::aof::{CommandReader, Directory, Manifest};
-use redoubt_server::persistence::{Error, ErrorKind, rdb as format};
+use redoubt_config::os_reason;
+use redoubt_durability::aof::lock_for_repair;
+use redoubt_durability::disk::DiskFolder;
+use redoubt_persistence::aof::{CommandReader, Directory, Manifest};
+use redoubt_persistence::{Error, ErrorKind, rdb as format};
 use std::cell::Cell;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek};

@@ -73,7 +73,7 @@ impl Console<'_> {
 fn tells_version(name: &str, args: &[String], console: &mut Console<'_>) -> bool {
     let asked = matches!(args, [one] if one == "-v" || one == "--version");
     if asked {
-        console.say(format_args!("{name} {}", redoubt_server::version::REDOUBT_VERSION));
+        console.say(format_args!("{name} {}", redoubt_engine::version::REDOUBT_VERSION));
     }
     asked
 }

@@ -1,9 +1,9 @@
 //! Checking RDB files.
 
 use super::{Console, tells_version};
-use redoubt_server::persistence::rdb::{KeyRecord, Reader, Record};
-use redoubt_server::persistence::{Error, ErrorKind};
-use redoubt_server::store::EncodingLimits;
+use redoubt_persistence::rdb::{KeyRecord, Reader, Record};
+use redoubt_persistence::{Error, ErrorKind};
+use redoubt_store::EncodingLimits;
 use std::fs::File;
 use std::io::{Chain, Cursor, Read};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -77,7 +77,7 @@ pub(super) fn run(name: &str, args: &[String], console: &mut Console<'_>) -> boo
     match File::open(path) {
         Ok(file) => check(file, skips, console).is_some(),
         Err(error) => {
-            eprintln!("Cannot open file {path}: {}", redoubt_server::config::os_reason(&error));
+            eprintln!("Cannot open file {path}: {}", redoubt_config::os_reason(&error));
             false
         }
     }
@@ -146,7 +146,7 @@ fn read<R: Read>(
         let offset = Reader::position(reader);
         match record {
             // Megabytes of links tell a reader nothing.
-            Record::Aux(name, _) if name == redoubt_server::store::search::codec::IMAGE_FIELD => {}
+            Record::Aux(name, _) if name == redoubt_store::search::codec::IMAGE_FIELD => {}
             // The hashes of passwords do not belong into a log.
             Record::Aux(name, _) if name == crate::backup::SETUP_FIELD => {
                 console.say(format_args!("[offset {offset}] AUX FIELD {} (not shown)", name.escape_ascii()));

@@ -14,8 +14,8 @@ pub(crate) use sentinel_login::for_sentinels;
 pub(crate) use writes::probe_key;
 
 use crate::encryption;
-use redoubt_server::config::{Source, host_and_port};
-use redoubt_server::remote::{Client, Encryption, Frame, Remote, text};
+use redoubt_client::remote::{Client, Encryption, Frame, Remote, text};
+use redoubt_config::{Source, host_and_port};
 use redoubt_status::{NodeStatus, ServerInfo};
 use std::io;
 use std::time::{Duration, Instant};

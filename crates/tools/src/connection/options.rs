@@ -3,7 +3,7 @@
 use super::{RefusalKind, RemoteError, RemoteServer};
 use crate::encryption::TlsArgs;
 use crate::error::ToolError;
-use redoubt_server::config::Source;
+use redoubt_config::Source;
 use redoubt_status::NodeStatus;
 use std::io;
 use std::time::Duration;

@@ -2,8 +2,8 @@
 
 use super::{RefusalKind, RemoteServer, TIMEOUT};
 use crate::encryption;
-use redoubt_server::config::Source;
-use redoubt_server::remote::Remote;
+use redoubt_client::remote::Remote;
+use redoubt_config::Source;
 use std::sync::OnceLock;
 
 /// An address with the login of its server, and the same with that of its Sentinels.

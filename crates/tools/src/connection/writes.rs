@@ -1,7 +1,7 @@
 //! Finds out whether a primary takes writes, without changing its data.
 
 use super::{RefusalKind, RemoteError, RemoteServer};
-use redoubt_server::remote::slot_of;
+use redoubt_client::remote::slot_of;
 use redoubt_status::{ServerInfo, WriteVerdict};
 use std::hash::{BuildHasher, RandomState};
 use std::time::{Duration, Instant};

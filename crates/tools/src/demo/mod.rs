@@ -6,7 +6,7 @@ mod watch;
 mod writer;
 
 use node::{DemoNode, DemoNodeConfig};
-use redoubt_server::process::{Signal, Signals};
+use redoubt_os::process::{Signal, Signals};
 use std::fs;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};

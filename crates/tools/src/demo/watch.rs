@@ -2,7 +2,7 @@
 
 use super::node::DemoNode;
 use crate::connection::{InfoFacts, RemoteError, RemoteServer};
-use redoubt_server::config::Source;
+use redoubt_config::Source;
 use redoubt_status::ServerInfo;
 use std::collections::BTreeMap;
 use std::time::Duration;

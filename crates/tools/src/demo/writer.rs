@@ -1,8 +1,8 @@
 //! Clients that write all the time, one at each node, and check each reply. None of them retries.
 
 use crate::connection::RemoteServer;
-use redoubt_server::config::Source;
-use redoubt_server::remote::Frame;
+use redoubt_client::remote::Frame;
+use redoubt_config::Source;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;

@@ -1,8 +1,8 @@
 //! Reads the definitions of search indexes from FT.INFO.
 
 use crate::connection::{RefusalKind, RemoteError, RemoteServer};
-use redoubt_server::remote::{Frame, text};
-use redoubt_server::store::search::OwnedCall;
+use redoubt_client::remote::{Frame, text};
+use redoubt_store::search::OwnedCall;
 
 const CREATE: &str = "FT._CREATEIFNX";
 const ALIAS_ADD: &str = "FT._ALIASADDIFNX";

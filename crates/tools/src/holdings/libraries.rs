@@ -1,8 +1,8 @@
 //! The function libraries of a server.
 
 use crate::connection::{InfoFacts, RemoteServer};
-use redoubt_server::persistence::rdb::restore_functions;
-use redoubt_server::remote::{Frame, text};
+use redoubt_client::remote::{Frame, text};
+use redoubt_persistence::rdb::restore_functions;
 use std::collections::BTreeMap;
 
 /// The code of function libraries, by name.

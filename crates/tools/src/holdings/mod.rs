@@ -8,7 +8,7 @@ mod writing;
 
 pub(crate) use reading::rules_of;
 
-use redoubt_server::store::search::OwnedCall;
+use redoubt_store::search::OwnedCall;
 use std::collections::BTreeMap;
 use std::fmt;
 

@@ -4,9 +4,9 @@ use super::indexes::{self, say_once};
 use super::libraries;
 use super::{HoldingKind, KINDS, ServerHoldings};
 use crate::connection::RemoteServer;
-use redoubt_server::remote::Frame;
-use redoubt_server::store::search::OwnedCall;
-use redoubt_server::store::{ExtensionRef, ValueRef};
+use redoubt_client::remote::Frame;
+use redoubt_store::search::OwnedCall;
+use redoubt_store::{ExtensionRef, ValueRef};
 use std::collections::BTreeMap;
 
 impl ServerHoldings {

@@ -3,8 +3,8 @@
 use super::libraries;
 use super::{HoldingKind, HoldingName, ServerHoldings};
 use crate::connection::{RefusalKind, RemoteError, RemoteServer, probe_key};
-use redoubt_server::remote::{Frame, slot_of};
-use redoubt_server::store::search::{OwnedCall, shown_call};
+use redoubt_client::remote::{Frame, slot_of};
+use redoubt_store::search::{OwnedCall, shown_call};
 use std::collections::BTreeMap;
 
 /// Things that an error names, of those that a target cannot take.

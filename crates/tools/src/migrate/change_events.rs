@@ -3,9 +3,9 @@
 use super::changes::{LISTEN, SILENCE_MAX, SourceChanges, SourceKey, UnnamedKeys};
 use crate::connection::{InfoFacts, RemoteServer};
 use redis_protocol::resp2::types::OwnedFrame;
-use redoubt_server::commands::spec::{Categories, Flags};
-use redoubt_server::commands::table;
-use redoubt_server::remote::text;
+use redoubt_client::remote::text;
+use redoubt_commands::spec::{Categories, Flags};
+use redoubt_commands::table;
 use redoubt_status::{ServerInfo, parts};
 use std::collections::BTreeSet;
 use std::sync::mpsc::{self, Receiver, Sender, TryRecvError};

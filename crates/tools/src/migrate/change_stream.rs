@@ -3,10 +3,10 @@
 use super::changes::{LISTEN, SILENCE_MAX, SourceChanges, UnnamedKeys};
 use crate::connection::RemoteServer;
 use redis_protocol::resp2::decode::decode;
-use redoubt_server::commands::keys::{KeyList, keys_of};
-use redoubt_server::commands::spec::DatabaseUse;
-use redoubt_server::commands::{Args, table};
-use redoubt_server::remote::{Frame, Header, header};
+use redoubt_client::remote::{Frame, Header, header};
+use redoubt_commands::keys::{KeyList, keys_of};
+use redoubt_commands::spec::DatabaseUse;
+use redoubt_commands::{Args, table};
 use std::sync::mpsc::{self, Receiver, Sender, TryRecvError};
 use std::time::{Duration, Instant};
 

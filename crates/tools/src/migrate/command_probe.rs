@@ -2,7 +2,7 @@
 
 use super::fence::MIN_REPLICAS;
 use crate::connection::{InfoFacts, RefusalKind, RemoteError, RemoteServer};
-use redoubt_server::remote::Frame;
+use redoubt_client::remote::Frame;
 
 /// A call that changes nothing, and that a server refuses for lack of the right or the command if it would refuse the real one.
 #[derive(Clone, Copy)]

@@ -2,8 +2,8 @@
 
 use super::nodes::{primaries, shards};
 use crate::connection::{InfoFacts, RemoteServer, probe_key};
-use redoubt_server::config::host_and_port;
-use redoubt_server::remote::Frame;
+use redoubt_client::remote::Frame;
+use redoubt_config::host_and_port;
 use redoubt_status::ServerInfo;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::{Duration, Instant};

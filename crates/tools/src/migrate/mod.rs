@@ -33,7 +33,7 @@ use crate::encryption::TlsArgs;
 use crate::error::ToolError;
 use copy::EarlierCopy;
 use plan::CheckedMigration;
-use redoubt_server::config::Source;
+use redoubt_config::Source;
 use report::{FindingWeight, MigrationFinding};
 use sentinels::SentinelPrimary;
 use steps::{CutoverStage, ServerMigration};

@@ -2,8 +2,8 @@
 //! is its only primary.
 
 use crate::connection::RemoteServer;
-use redoubt_server::config::host_and_port;
-use redoubt_server::remote::{slot_of, text};
+use redoubt_client::remote::{slot_of, text};
+use redoubt_config::host_and_port;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Most redirections that are followed for one key.

@@ -10,8 +10,8 @@ use super::{MigrateOptions, command_probe, identity, replicas, series_rules};
 use crate::connection::{InfoFacts, RemoteServer};
 use crate::holdings::{ServerHoldings, libraries};
 use crate::progress::ProgressLine;
-use redoubt_server::config::Source;
-use redoubt_server::remote::{Frame, text};
+use redoubt_client::remote::{Frame, text};
+use redoubt_config::Source;
 
 /// Keys read in one go.
 pub(super) const BATCH: usize = 200;

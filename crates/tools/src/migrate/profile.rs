@@ -1,13 +1,12 @@
 //! Asks a running server about itself. Only commands that read, and none that takes long there.
 
-use super::fence::{MIN_REPLICAS, is_fence};
 use crate::connection::{InfoFacts, RemoteError, RemoteServer};
 use redis_protocol::resp2::types::OwnedFrame;
-use redoubt_server::config::{Config, Source};
-use redoubt_server::persistence::{Error, ErrorKind, rdb};
-use redoubt_server::remote::text;
-use redoubt_server::store::{EncodingLimits, ValueRef};
+use redoubt_client::remote::text;
+use redoubt_config::{Config, Source};
+use redoubt_persistence::{Error, ErrorKind, rdb};
 use redoubt_status::ServerInfo;
+use redoubt_store::{EncodingLimits, ValueRef};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -123,11 +122,6 @@ fn ask(client: &mut RemoteServer, profile: &mut ServerProfile) -> Result<(), Rem
         _ => profile.hides_users = profile.info.major() >= 6,
     }
     profile.sentinels = super::sentinels::count(client)?;
-    // After a failover, a fenced deployment of df047ffd cannot commit, and holds the replies to reads.
-    let min_replicas = profile.settings.as_ref().and_then(|settings| settings.get(MIN_REPLICAS));
-    if profile.info.is("ha_enabled", "1") && min_replicas.is_some_and(|value| is_fence(value)) {
-        return Ok(());
-    }
     let databases = Vec::from_iter(profile.info.databases().map(|(db, _)| db));
     for db in &databases {
         // The user may be limited to some databases.

@@ -4,11 +4,11 @@ use super::profile::{CARRIED, ServerProfile};
 use super::server::can_follow;
 use super::{Cutover, MigrateOptions};
 use crate::connection::InfoFacts;
-use redoubt_server::commands::spec::{FindKeys, Flags, KeySpec};
-use redoubt_server::commands::specs::module::BUILT_IN;
-use redoubt_server::commands::table;
-use redoubt_server::config::Source;
-use redoubt_server::store::ValueRef;
+use redoubt_commands::spec::{FindKeys, Flags, KeySpec};
+use redoubt_commands::specs::module::BUILT_IN;
+use redoubt_commands::table;
+use redoubt_config::Source;
+use redoubt_store::ValueRef;
 use std::collections::BTreeMap;
 use std::fmt::{Display, Formatter};
 

@@ -2,11 +2,9 @@
 
 use super::nodes::{RemoteShard, refuse_moving_slots, shards};
 use crate::connection::{InfoFacts, RefusalKind, RemoteServer, probe_key};
-use redoubt_server::persistence::rdb::{
-    self, VERSION_DEFAULT, VERSION_MAX, VERSION_MIN_WRITTEN, VERSION_VALKEY,
-};
-use redoubt_server::remote::{Frame, slot_of};
-use redoubt_server::store::EncodingLimits;
+use redoubt_client::remote::{Frame, slot_of};
+use redoubt_persistence::rdb::{self, VERSION_DEFAULT, VERSION_MAX, VERSION_MIN_WRITTEN, VERSION_VALKEY};
+use redoubt_store::EncodingLimits;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The type byte of a DUMP payload that a module's id of nine bytes follows.

@@ -1,8 +1,8 @@
 //! The compaction rules of time series, which DUMP leaves out.
 
 use crate::connection::RemoteServer;
-use redoubt_server::remote::{Frame, text};
-use redoubt_server::store::search::OwnedCall;
+use redoubt_client::remote::{Frame, text};
+use redoubt_store::search::OwnedCall;
 
 /// The start of the DUMP payload of a time series: the mark of a module's type, and the id of `TSDB-TYPE` without its version.
 const SERIES: [u8; 8] = [7, 0x81, 0x4d, 0x20, 0xc1, 0xf9, 0x36, 0x0f];

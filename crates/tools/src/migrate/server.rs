@@ -1,8 +1,8 @@
 //! The questions that a transfer puts to a server about its role and its data.
 
 use crate::connection::{InfoFacts, RETRY, RemoteError, RemoteServer, for_sentinels};
-use redoubt_server::config::Source;
-use redoubt_server::remote::Frame;
+use redoubt_client::remote::Frame;
+use redoubt_config::Source;
 use std::time::{Duration, Instant};
 
 /// Time for a standby's first check of its source.

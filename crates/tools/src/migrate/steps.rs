@@ -10,7 +10,7 @@ use super::sentinels::SentinelPrimary;
 use super::server::{ENCRYPTS, READ_ONLY, can_follow};
 use super::{Cutover, command_probe, durability, replicas, sentinels, skipped_writes, way_back};
 use crate::connection::{InfoFacts, RemoteServer, for_sentinels};
-use redoubt_server::config::Source;
+use redoubt_config::Source;
 use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};
 

@@ -5,10 +5,10 @@ use super::plan::{receive_value, request_values, scan};
 use super::profile::{ServerProfile, TargetGaps};
 use super::report::called;
 use crate::connection::{InfoFacts, RefusalKind, RemoteError, RemoteServer};
-use redoubt_server::persistence::rdb;
-use redoubt_server::remote::{Frame, text};
-use redoubt_server::store::{EncodingLimits, ValueRef};
+use redoubt_client::remote::{Frame, text};
+use redoubt_persistence::rdb;
 use redoubt_status::parts;
+use redoubt_store::{EncodingLimits, ValueRef};
 
 /// The types that not every Redis and Valkey has, each with a command that comes with it.
 const OPTIONAL_TYPES: [(&str, &str); 11] = [

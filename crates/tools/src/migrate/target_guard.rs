@@ -4,7 +4,7 @@
 
 use super::fence::{MIN_REPLICAS, fence};
 use crate::connection::{RETRY, RemoteServer};
-use redoubt_server::config::Source;
+use redoubt_config::Source;
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::os::unix::process::CommandExt;

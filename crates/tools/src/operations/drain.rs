@@ -4,7 +4,7 @@ use super::{DRAIN, MAY_EVICT, POLL, REPLY_TIMEOUT, RemoveOptions, checks, counte
 use crate::connection::{InfoFacts, RefusalKind, RemoteError, RemoteServer};
 use crate::error::ToolError;
 use crate::progress::ProgressLine;
-use redoubt_server::remote::text;
+use redoubt_client::remote::text;
 use redoubt_status::{NodeStatus, ServerInfo};
 use std::time::{Duration, Instant};
 
@@ -38,7 +38,7 @@ pub(super) fn check_removal(
     let mut connection = options.node.connect_to(node)?.with_timeout(REPLY_TIMEOUT)?;
     let answer = match connection.run(&["REPLCONF", "redoubt", "1", "removal"]) {
         Ok(answer) => ServerInfo::parse(&text(&answer)),
-        // An earlier version does not know the question, or the user may not ask it. The drain itself then shows its plan.
+        // The command may be renamed, or the user may not send it. The drain itself then shows its plan.
         Err(error)
             if matches!(error.refusal(), Some(RefusalKind::UnknownCommand | RefusalKind::Forbidden)) =>
         {
@@ -82,11 +82,11 @@ pub(super) fn allow_eviction(
 ) -> Result<(), ToolError> {
     let (value, mut has_answer) = (if is_allowed { &node.id } else { "no" }, false);
     for member in members.iter().filter(|member| !member.down) {
-        // The leaving node may have stopped, and earlier versions evict without consent.
+        // The leaving node may have stopped.
         let Ok(connection) = options.node.connect_to(member) else { continue };
         let mut connection = connection.with_timeout(REPLY_TIMEOUT)?;
         let Ok(own) = connection.setting(MAY_EVICT) else { continue };
-        if !(own.is_empty() || own.eq_ignore_ascii_case("yes")) {
+        if !own.eq_ignore_ascii_case("yes") {
             connection.run(&["CONFIG", "SET", MAY_EVICT, value])?;
             return Ok(());
         }
@@ -167,12 +167,7 @@ pub(super) fn stop_when_drained(
     let connect = || options.node.connect_to(node);
     let is_done = |info: &ServerInfo| {
         let (now, members) = (find(info, &node.id)?, counted_members(info));
-        // In earlier versions the primary of a shard without slots keeps its vote.
-        let is_free = if is_cluster {
-            info.get("ha_nodes_draining") == "0" && (now.leads || !now.is_voter)
-        } else {
-            !now.is_voter
-        };
+        let is_free = !now.is_voter && (!is_cluster || info.get("ha_nodes_draining") == "0");
         let mut others = members.iter().filter(|other| other.id != node.id);
         if !is_free || others.clone().any(NodeStatus::is_behind) {
             return Ok(false);
@@ -202,8 +197,7 @@ pub(super) fn stop_when_drained(
 
 /// Waits for the end of a drain whose node has died meanwhile. Slots would otherwise stay in a shard that has lost its copy.
 pub(super) fn finish_without(options: &RemoveOptions, node: &NodeStatus) -> Result<(), ToolError> {
-    // Earlier versions have no plan, and may wait for a dead node for ever.
-    let is_done = |info: &ServerInfo| Ok(info.get("ha_nodes_draining") == "0" || !info.has("ha_layout_plan"));
+    let is_done = |info: &ServerInfo| Ok(info.get("ha_nodes_draining") == "0");
     if let DrainEnd::Refused(why) | DrainEnd::Stuck(why) =
         follow(options, node, true, || options.node.connect(), is_done)?
     {

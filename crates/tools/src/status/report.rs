@@ -2,7 +2,7 @@
 
 use super::output;
 use super::survey::DeploymentSurvey;
-use redoubt_server::config::{SETTINGS, ValueKind};
+use redoubt_config::{SETTINGS, ValueKind};
 use redoubt_status::ServerInfo;
 use serde_json::{Value, json};
 

@@ -2,7 +2,7 @@
 
 use crate::connection::{NodeOptions, RefusalKind, RemoteError, RemoteServer};
 use crate::error::ToolError;
-use redoubt_server::remote::text;
+use redoubt_client::remote::text;
 use redoubt_status::{HealthFinding, MemberAnswer, NodeStatus, PastFailover, ServerInfo, findings_of_all};
 
 /// A member, and what it says about itself.

@@ -18,7 +18,6 @@ pub const fn alloc_size(bytes: usize) -> usize {
 
 /// Makes room for `extra` more bytes in a buffer that a file has announced with `len` bytes. The announcement is believed once a 16th of
 /// them has arrived. So a false one allocates little, and a long buffer is not copied when most of it is filled.
-#[doc(hidden)]
 pub fn reserve_announced(buffer: &mut Vec<u8>, extra: usize, len: usize) {
     let needed = buffer.len() + extra;
     if needed > buffer.capacity() && (len / 16..=len).contains(&needed) {

@@ -1,5 +1,7 @@
 //! The interface of the data types beyond Redis's core, and the code that these types share. A type implements
 //! [`DataType`] and is listed in `store/src/extension/registry.rs`.
+//!
+//! This crate is private to Redoubt, and changes with any version. Programs use `redoubt-server`.
 
 pub mod alloc_size;
 pub mod aof;

@@ -118,7 +118,6 @@ pub trait RdbRead {
 }
 
 /// Returns a function that hands out a text as its only piece, for the reader of `RdbRead::text_in_pieces`.
-#[doc(hidden)]
 pub fn one_piece(text: Vec<u8>) -> impl FnMut(&mut Vec<u8>) -> bool {
     let mut text = Some(text);
     move |out| {

@@ -13,7 +13,6 @@ const COPIED_AT_ONCE: usize = 256 * 1024;
 /// True if the compressed pieces so far, which stand for `done` bytes of a value of `len` bytes, are worth keeping. They wait in memory
 /// until the last one is made, since their length comes first in the file. So beyond `KEPT_COMPRESSED_MAX`, only a value that shrinks
 /// to a 32nd is compressed, such as a sparse bitmap.
-#[doc(hidden)]
 pub fn is_worth_keeping(pieces: &[u8], done: usize, len: usize) -> bool {
     pieces.len() <= KEPT_COMPRESSED_MAX.max(len / 32) && pieces.len() < done - done / 32
 }
@@ -58,7 +57,6 @@ pub fn text_part(out: &mut impl RdbWrite, text: &[u8], progress: &mut TextProgre
 
 /// Like `text_part`, for a string of `len` bytes whose pieces `read` returns. Its second argument is true if no byte before the end of
 /// the piece is read again.
-#[doc(hidden)]
 pub fn text_part_from<'t>(
     out: &mut impl RdbWrite,
     len: usize,

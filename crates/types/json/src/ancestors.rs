@@ -25,7 +25,7 @@ impl Ancestor {
 
 /// The arrays and objects that enclose a JSON value, from the root inwards. They must be updated when the value changes
 /// size.
-pub(crate) type AncestorChain = SmallVec<[Ancestor; 8]>;
+pub(crate) type AncestorChain = SmallVec<Ancestor, 8>;
 
 /// Returns the containers that enclose the value at `place`.
 pub(crate) fn ancestors_of(bytes: &[u8], place: Place) -> AncestorChain {

@@ -1,5 +1,7 @@
 //! JSON documents: packed into one piece of memory, read and changed where they are, and found by path. No clock, no IO: the
 //! same calls give the same documents everywhere.
+//!
+//! This crate is private to Redoubt, and changes with any version. Programs use `redoubt-server`.
 
 mod ancestors;
 mod apply;

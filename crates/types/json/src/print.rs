@@ -32,7 +32,7 @@ const PIECE: usize = 16 * 1024;
 pub struct Printer {
     /// First value to write; `None` once it is written.
     first: Option<Place>,
-    levels: SmallVec<[PrintFrame; 6]>,
+    levels: SmallVec<PrintFrame, 6>,
     /// The rest of a long string: where it begins and ends.
     text: Option<(usize, usize)>,
     /// Levels that the value itself is in.

@@ -2,6 +2,8 @@
 //!
 //! The store tells the [`Catalog`] of every changed key before it unlocks the key's partition. A [`SearchRequest`] reads an index in short
 //! slices, and then loads the documents that it returns. Locks are taken in this order: partition, catalog, index.
+//!
+//! This crate is private to Redoubt, and changes with any version. Programs use `redoubt-server`.
 
 mod agreement;
 mod catalog;

@@ -1,5 +1,7 @@
 //! Sketches: answers that are nearly right, about more data than is kept. No clock, no IO and no random source: the same
 //! calls give the same bits everywhere, and these are the bits of Redis 8.
+//!
+//! This crate is private to Redoubt, and changes with any version. Programs use `redoubt-server`.
 
 pub mod bloom;
 mod chunks;

@@ -1,4 +1,6 @@
 //! The value of FT.SUGADD: texts with scores, which are found by a prefix in any case.
+//!
+//! This crate is private to Redoubt, and changes with any version. Programs use `redoubt-server`.
 
 mod data_type;
 

@@ -1,6 +1,8 @@
 //! Time series: compressed samples, their aggregation, labels and compaction rules, with the file layout of RedisTimeSeries.
 //!
 //! Nothing here reads a clock or a setting by itself, so the same calls give the same bits on every replica.
+//!
+//! This crate is private to Redoubt, and changes with any version. Programs use `redoubt-server`.
 
 mod aggregator;
 mod buckets;

@@ -1,5 +1,7 @@
 //! Named vectors and their nearest neighbours: quantized numbers, distances, an HNSW graph that is changed in place, and the filter language
 //! of vector sets. No clock, no IO and no random source: the same calls give the same sets everywhere.
+//!
+//! This crate is private to Redoubt, and changes with any version. Programs use `redoubt-server`.
 
 mod attributes;
 mod coarse;

@@ -11,7 +11,7 @@ use redoubt_effort::{EventDeck, EventKinds};
 use stateright::{Checker, HasDiscoveries, Model, Property};
 use world::{FileSetup, HistoryStep, ModelReleases, ModelWorld, SETUPS};
 
-const RELEASES: [ModelReleases; 2] = [ModelReleases::Newest, ModelReleases::Switching];
+const RELEASES: [ModelReleases; 2] = [ModelReleases::Newest, ModelReleases::EarlierRecords];
 
 /// The histories of these set-ups with up to so many steps.
 struct LoginModel {

@@ -47,11 +47,12 @@ impl FileSetup {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum ModelReleases {
     Newest,
-    /// The third node, which never acts, runs an earlier release.
+    /// All begin with the folders of f2bb01f8, and the first two are upgraded. In those records the passwords of the environment are
+    /// lines of the configuration.
+    #[allow(dead_code, reason = "real processes meet these records in `golden`")]
+    EarlierRecords,
+    /// All begin with the released program, and the first two are upgraded and rolled back.
     #[allow(dead_code, reason = "only real processes can differ in this")]
-    ThirdIsEarlier,
-    /// All begin with f2bb01f8, and the first two are upgraded and rolled back. The model has the lines and records of that release,
-    /// in which the passwords of the environment are lines of the configuration. Only the real processes have its rules too.
     Switching,
 }
 
@@ -220,7 +221,7 @@ impl ModelWorld {
         let node = |id| ModelNode {
             id,
             membership: NodeArrival::Founder,
-            is_released: releases == ModelReleases::Switching,
+            is_released: releases != ModelReleases::Newest,
             disk: ModelDisk::new(setup, &latest),
             lines: NodeLines::default(),
             holds: BTreeMap::new(),
@@ -336,7 +337,7 @@ impl ModelWorld {
                 (Upgrade(at), node.is_released),
                 (RollBack(at), !node.is_released && self.releases == ModelReleases::Switching),
             ]);
-            steps.extend(self.edits_of(at).into_iter().filter(|_| !node.is_released));
+            steps.extend(self.edits_of(at).into_iter().filter(|_| !self.has_earlier_records(at)));
         }
         steps.into_iter().filter(|(_, is_possible)| *is_possible).map(|(step, _)| step).collect()
     }
@@ -555,7 +556,9 @@ impl ModelWorld {
         let mut lasting = passwords::of(default);
         lasting.retain(|password| !self.agreed.has_grace(password) || *password == own);
         *default = passwords::replaced(default, &lasting);
-        let is_filled = node.is_released && !self.setup.has_password_line();
+        let is_filled = node.is_released
+            && self.releases == ModelReleases::EarlierRecords
+            && !self.setup.has_password_line();
         node.lines.note_saved(
             &self.agreed,
             &lines_of(node.disk.settings.clone().into_iter().chain(node.disk.acl_file.clone())),
@@ -566,9 +569,14 @@ impl ModelWorld {
         self.share_acl_file(at);
     }
 
+    fn has_earlier_records(&self, at: usize) -> bool {
+        self.nodes[at].is_released && self.releases == ModelReleases::EarlierRecords
+    }
+
     fn read_followed_files(&mut self, at: usize) {
-        let ModelNode { disk, lines, is_released, .. } = &mut self.nodes[at];
-        let of_nodes = (self.setup == FileSetup::Chart && !*is_released)
+        let is_earlier = self.has_earlier_records(at);
+        let ModelNode { disk, lines, .. } = &mut self.nodes[at];
+        let of_nodes = (self.setup == FileSetup::Chart && !is_earlier)
             .then(|| (AgreedItem::masterauth(), self.node_password.clone()));
         let passwords =
             of_nodes.into_iter().chain([(AgreedItem::requirepass(), disk.written.password.clone())]);
@@ -592,7 +600,10 @@ impl ModelWorld {
             node.disk.settings.clone().into_iter().chain(node.disk.acl_file.clone()).chain(included),
         );
         let mut read = node.lines.configuration.read.take();
-        if node.is_released && !self.setup.has_password_line() {
+        if node.is_released
+            && self.releases == ModelReleases::EarlierRecords
+            && !self.setup.has_password_line()
+        {
             let clients = &node.disk.written.password;
             let nodes = if is_chart { &self.node_password } else { clients };
             for (item, password) in [(AgreedItem::requirepass(), clients), (AgreedItem::masterauth(), nodes)]

@@ -1,21 +1,29 @@
-//! The agreed facts, their entries and the control messages as bytes. A node reads every format, and writes the one that its deployment has
-//! agreed on (docs/decisions/0028-node-protocol.md). This module has format 4, and `v3` and `v1` convert from and to the earlier ones.
+//! The agreed facts, their entries and the control messages as bytes. A node reads every format, and writes only the newest
+//! (docs/decisions/0028-node-protocol.md). This module has format 4, and `v3` and `v1` read the earlier ones.
 
 #[cfg(test)]
 mod tests;
-pub(crate) mod v1;
-pub(crate) mod v3;
+mod v1;
+mod v3;
 
-use crate::codec::{self, CodecError, NUMBERED, TYPED, VERSION};
+use crate::codec::{self, CodecError, NUMBERED, RecordKind, TYPED, VERSION};
 use crate::types::Facts;
 use redoubt_ha::entry::{TopologyChange, TopologyEntry, VoidReason};
-use redoubt_ha::{ControlFormat, DeploymentEntry, DeploymentFacts, Fact, NodeMessage, SafetyRules};
-use serde::Serialize;
+use redoubt_ha::message::{ControlMessage, Heartbeat};
+use redoubt_ha::{ControlFormat, DeploymentEntry, DeploymentFacts, Fact, SafetyRules};
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use v3::V3Record;
 
-fn encode<T: V3Record + Serialize>(value: &T, format: ControlFormat) -> Result<Vec<u8>, CodecError> {
-    if format > ControlFormat::V3 { codec::encode_as(TYPED, T::KIND, value) } else { value.encode_v3(format) }
+/// A control message as format 4 nests it. The position of a variant is its number.
+#[derive(Serialize, Deserialize)]
+enum WireMessage<H, M> {
+    Heartbeat(H),
+    Other(M),
+}
+
+fn encode<T: V3Record + Serialize>(value: &T) -> Result<Vec<u8>, CodecError> {
+    codec::encode_as(TYPED, T::KIND, value)
 }
 
 fn decode<T: V3Record + DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
@@ -25,18 +33,27 @@ fn decode<T: V3Record + DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError>
     }
 }
 
-/// Encodes a message for a deployment that writes this format.
-pub fn encode_node_message(message: &NodeMessage, format: ControlFormat) -> Result<Vec<u8>, CodecError> {
-    encode(message, format)
+/// Encodes a message between the control planes of two nodes.
+pub fn encode_message(message: &ControlMessage) -> Result<Vec<u8>, CodecError> {
+    let nested = match message {
+        ControlMessage::Heartbeat(heartbeat) => WireMessage::Heartbeat(heartbeat),
+        other => WireMessage::Other(other),
+    };
+    codec::encode_as(TYPED, RecordKind::Control, &nested)
 }
 
-/// Decodes a message of any format.
-pub fn decode_node_message(bytes: &[u8]) -> Result<NodeMessage, CodecError> {
-    decode(bytes)
+/// Decodes a message of any format. A node of 93318ed2 sends the earlier ones until it has applied the switch.
+pub fn decode_message(bytes: &[u8]) -> Result<ControlMessage, CodecError> {
+    match codec::decode_as::<WireMessage<Box<Heartbeat>, _>>(TYPED, RecordKind::Control, bytes) {
+        Ok(WireMessage::Heartbeat(heartbeat)) => Ok(ControlMessage::Heartbeat(heartbeat)),
+        Ok(WireMessage::Other(message)) => Ok(message),
+        Err(CodecError::Version(VERSION | NUMBERED)) => v3::decode(bytes),
+        Err(error) => Err(error),
+    }
 }
 
 /// Refuses the state of a later program, which has facts that this one would drop.
-pub(crate) fn check_readable(format: ControlFormat) -> Result<(), CodecError> {
+fn check_readable(format: ControlFormat) -> Result<(), CodecError> {
     if format > ControlFormat::NEWEST {
         return Err(CodecError::Malformed(format!(
             "control format {} needs a later version of this program",
@@ -64,7 +81,7 @@ impl Facts for DeploymentFacts {
     }
 
     fn to_snapshot(&self) -> Result<Vec<u8>, CodecError> {
-        encode(self, self.topology.format)
+        encode(self)
     }
 
     fn from_snapshot(bytes: &[u8]) -> Result<DeploymentFacts, CodecError> {
@@ -72,8 +89,8 @@ impl Facts for DeploymentFacts {
         check_readable(facts.topology.format).map(|()| facts)
     }
 
-    fn encode_entry(entry: &DeploymentEntry, format: ControlFormat) -> Result<Vec<u8>, CodecError> {
-        encode(entry, format)
+    fn encode_entry(entry: &DeploymentEntry) -> Result<Vec<u8>, CodecError> {
+        encode(entry)
     }
 
     fn decode_entry(bytes: &[u8]) -> Result<DeploymentEntry, CodecError> {

@@ -1,16 +1,11 @@
-//! The same records in each format. `v1.hex` comes from the code that had only format 1.
+//! Stored records of each format. Each `.hex` file comes from a release that wrote its format.
 
 use super::v1::V1Record;
-use super::v3::{decode, encode};
 use super::*;
 use redoubt_ha::automatic::{AutomaticStep, GiveUpReason};
-use redoubt_ha::message::{ControlMessage, Heartbeat};
 use redoubt_ha::slot_move::SlotMove;
 use redoubt_ha::topology::{Announcement, Departure, SearchDefinitions, Topology};
-use redoubt_ha::{
-    Epoch, Incarnation, LoginFact, Mandate, NodeId, NodeReport, Process, ReportedHeartbeat, ShardId,
-    ShardPosition, Time, TimeSpan,
-};
+use redoubt_ha::{Epoch, Incarnation, LoginFact, Mandate, NodeId, Process, ShardId, ShardPosition, Time};
 
 const PROCESS: Process = Process { node: NodeId(1), incarnation: Incarnation(2) };
 
@@ -60,63 +55,46 @@ fn entries_of_format_3() -> impl Iterator<Item = TopologyEntry> {
     steps.into_iter().chain(facts.map(TopologyEntry::Fact)).chain([TopologyEntry::PinnedMove(plan)])
 }
 
-fn heartbeat(max_format: ControlFormat) -> ControlMessage {
-    ControlMessage::Heartbeat(Box::new(Heartbeat {
-        from: PROCESS,
-        seq: 5,
-        sent: Time(6),
-        announcement: witness(),
-        position: None,
-        stalled_for: TimeSpan(0),
-        writable: true,
-        leading: None,
-        unix_ms: None,
-        lost: None,
-        storage: None,
-        contacts: Default::default(),
-        snapshot_turn: 0,
-        slow: Vec::new(),
-        max_format,
-    }))
+fn heartbeat(max_format: ControlFormat) -> Heartbeat {
+    Heartbeat { seq: 5, sent: Time(6), max_format, ..Heartbeat::new(PROCESS, witness()) }
 }
 
 fn bytes_of(line: &str) -> Vec<u8> {
     Vec::from_iter((0..line.len()).step_by(2).map(|at| u8::from_str_radix(&line[at..at + 2], 16).unwrap()))
 }
 
-fn check<T: V1Record + Serialize + DeserializeOwned + PartialEq + std::fmt::Debug>(
-    value: &T,
-    format: ControlFormat,
-    line: Option<&str>,
-) {
-    let written = encode(value, format).unwrap();
-    let stored = bytes_of(line.unwrap());
-    assert_eq!(&decode::<T>(&stored).unwrap(), value);
-    assert_eq!(&decode::<T>(&written).unwrap(), value);
-    // Only later formats may gain fields.
-    assert!(format > ControlFormat::V1 || written == stored, "{value:?}");
+fn check<T: V1Record + DeserializeOwned + PartialEq + std::fmt::Debug>(value: &T, line: Option<&str>) {
+    assert_eq!(&v3::decode::<T>(&bytes_of(line.unwrap())).unwrap(), value);
+}
+
+/// Checks a message against its stored line, and that it is read as it is written.
+fn check_message(message: &ControlMessage, line: Option<&str>) {
+    assert_eq!(&decode_message(&bytes_of(line.unwrap())).unwrap(), message);
+    assert_eq!(&decode_message(&encode_message(message).unwrap()).unwrap(), message);
 }
 
 #[test]
-fn stored_records_of_each_format_are_read_and_format_1_is_written_as_before() {
+fn stored_records_of_formats_1_and_2_are_read() {
     for (format, file) in [(1, include_str!("v1.hex")), (2, include_str!("v2.hex"))] {
         let (format, mut lines) = (ControlFormat(format), file.lines());
         let mut topology = Topology { format, ..Topology::default() };
         for entry in entries() {
-            check(&entry, format, lines.next());
-            Facts::apply(&mut topology, &entry).unwrap();
+            check(&entry, lines.next());
+            topology.apply(&entry, SafetyRules::default()).unwrap();
         }
         assert_eq!((topology.settings.len(), topology.users.len()), (1, 1));
-        check(&topology, format, lines.next());
-        check(&heartbeat(format), format, lines.next());
-        check(&ControlMessage::Forgotten(NodeId(7), 8), format, lines.next());
+        check(&topology, lines.next());
+        // Format 1 has no field for the newest format.
+        let max_format = if format == ControlFormat::V1 { ControlFormat::NEWEST } else { format };
+        check_message(&ControlMessage::Heartbeat(heartbeat(max_format).into()), lines.next());
+        check_message(&ControlMessage::Forgotten(NodeId(7), 8), lines.next());
     }
 }
 
 #[test]
 fn stored_records_of_format_3_are_read() {
     let (format, mut lines) = (ControlFormat::V3, include_str!("v3.hex").lines());
-    entries_of_format_3().for_each(|entry| check(&entry, format, lines.next()));
+    entries_of_format_3().for_each(|entry| check(&entry, lines.next()));
     let mut topology = Topology { format, ..Topology::default() };
     topology.uncounted.insert(NodeId(1));
     topology.caches.insert(NodeId(2));
@@ -124,19 +102,18 @@ fn stored_records_of_format_3_are_read() {
     topology.pins.slots.insert(5, ShardId(6));
     topology.pins.replicas.insert(NodeId(7));
     topology.pins.primaries.insert(NodeId(8));
-    check(&topology, format, lines.next());
+    check(&topology, lines.next());
     let edit = TopologyEntry::EditUser { name: "app".into(), former: Some("on".into()), rules: "off".into() };
-    check(&edit, format, lines.next());
+    check(&edit, lines.next());
 }
 
 #[test]
-fn format_1_offers_the_switch_and_a_later_format_is_refused() {
-    let offer = heartbeat(ControlFormat(2));
-    assert_eq!(decode(&encode(&offer, ControlFormat::V1).unwrap()), Ok(offer));
+fn a_later_format_is_refused() {
     for (format, is_read) in [(ControlFormat::NEWEST, true), (ControlFormat(200), false)] {
-        let switch = encode(&TopologyEntry::Fact(Fact::Format(format)), ControlFormat::V1).unwrap();
+        let switch = DeploymentFacts::encode_entry(&Fact::Format(format).into()).unwrap();
         assert_eq!(DeploymentFacts::decode_entry(&switch).is_ok(), is_read);
-        let snapshot = Topology { format, ..Topology::default() }.to_snapshot().unwrap();
+        let snapshot =
+            DeploymentFacts::from(Topology { format, ..Topology::default() }).to_snapshot().unwrap();
         assert_eq!(DeploymentFacts::from_snapshot(&snapshot).is_ok(), is_read);
     }
 }
@@ -153,47 +130,24 @@ fn note(name: &str, exists: bool) -> TopologyEntry {
     TopologyEntry::User { name: name.into(), rules: exists.then(String::new) }
 }
 
-/// An earlier release applies the entries to a `Topology`, and either node may send the other a snapshot.
+/// Formats 2 and 3 apply their entries to a `Topology`, which is also their snapshot.
 #[test]
-fn nodes_of_both_releases_keep_the_same_state_until_the_switch() {
+fn the_log_and_the_snapshot_of_an_earlier_format_give_the_same_facts() {
     let odd = ["grace 0a1b +5", "unknown note 1", "deleted"];
     let all = NOTES.iter().chain(&odd).map(|name| note(name, true));
-    let all = Vec::from_iter(entries().chain(all).chain([note(NOTES[3], false)]));
-    for format in (1..=3).map(ControlFormat) {
-        let mut topology = Topology { format, ..Topology::default() };
-        let mut facts = DeploymentFacts::from_snapshot(&topology.to_snapshot().unwrap()).unwrap();
-        for entry in &all {
-            let bytes = encode(entry, format).unwrap();
-            let typed = DeploymentFacts::decode_entry(&bytes).unwrap();
-            assert_eq!(DeploymentFacts::encode_entry(&typed, format).unwrap(), bytes);
-            assert_eq!(Facts::apply(&mut facts, &typed), Facts::apply(&mut topology, entry));
-            assert_eq!(facts.to_snapshot(), topology.to_snapshot());
-            assert_eq!(DeploymentFacts::from_snapshot(&topology.to_snapshot().unwrap()).unwrap(), facts);
-        }
-        assert_eq!((facts.logins.len(), facts.limit_setters.len(), facts.topology.users.len()), (3, 1, 4));
-        assert!(DeploymentFacts::encode_entry(&DeploymentEntry::Databases(NodeId(1), 16), format).is_err());
-        Facts::apply(&mut facts, &Fact::Format(ControlFormat::NEWEST).into()).unwrap();
-        assert!(facts.topology.users.keys().eq(["app"]), "the switch drops the deleted users");
+    let mut topology = Topology { format: ControlFormat::V3, ..Topology::default() };
+    let mut facts = DeploymentFacts::from(topology.clone());
+    for entry in entries().chain(all).chain([note(NOTES[3], false)]) {
+        let bytes = codec::encode_as(NUMBERED, RecordKind::Proposal, &entry).unwrap();
+        let typed = DeploymentFacts::decode_entry(&bytes).unwrap();
+        assert_eq!(Facts::apply(&mut facts, &typed), topology.apply(&entry, SafetyRules::default()));
+        let snapshot = codec::encode_as(NUMBERED, RecordKind::Facts, &topology).unwrap();
+        assert_eq!(DeploymentFacts::from_snapshot(&snapshot).unwrap(), facts);
+        assert_eq!(DeploymentFacts::from_snapshot(&facts.to_snapshot().unwrap()).unwrap(), facts);
     }
-}
-
-fn reported_heartbeat() -> NodeMessage {
-    let ControlMessage::Heartbeat(heartbeat) = heartbeat(ControlFormat(4)) else { unreachable!() };
-    let mut report = NodeReport::default();
-    report.epoch_start = Some((Epoch(3), ShardPosition { epoch: Epoch(1), offset: 90 }));
-    (report.memory_limit, report.used_databases) = (Some(1 << 30), Some(10));
-    NodeMessage::Heartbeat(ReportedHeartbeat::new(heartbeat, report))
-}
-
-#[test]
-fn an_earlier_release_reads_a_heartbeat_and_skips_its_report() {
-    let bytes = encode_node_message(&reported_heartbeat(), ControlFormat::V3).unwrap();
-    assert_eq!(decode(&bytes), Ok(heartbeat(ControlFormat(4))));
-    assert_eq!(decode_node_message(&bytes), Ok(reported_heartbeat()));
-    for format in [ControlFormat(2), ControlFormat::V3] {
-        let earlier = encode(&heartbeat(format), format).unwrap();
-        assert_eq!(decode_node_message(&earlier), Ok(heartbeat(format).into()));
-    }
+    assert_eq!((facts.logins.len(), facts.limit_setters.len(), facts.topology.users.len()), (3, 1, 4));
+    Facts::apply(&mut facts, &DeploymentEntry::SWITCH).unwrap();
+    assert!(facts.topology.users.keys().eq(["app"]), "the switch drops the deleted users");
 }
 
 /// Checks a record against its stored line. A failure shows the line that this program writes.
@@ -201,7 +155,7 @@ fn check_typed<T: V3Record + Serialize + DeserializeOwned + PartialEq + std::fmt
     value: &T,
     line: Option<&str>,
 ) {
-    let written = super::encode(value, ControlFormat(4)).unwrap();
+    let written = super::encode(value).unwrap();
     assert_eq!(&super::decode::<T>(&written).unwrap(), value);
     let digits = String::from_iter(written.iter().map(|byte| format!("{byte:02x}")));
 
@@ -231,8 +185,11 @@ fn stored_records_of_format_4_are_read() {
         Facts::apply(&mut facts, &entry).unwrap();
     }
     check_typed(&facts, lines.next());
-    check_typed(&reported_heartbeat(), lines.next());
-    check_typed(&NodeMessage::Control(ControlMessage::Forgotten(NodeId(7), 8)), lines.next());
+    let epoch_start = Some((Epoch(3), ShardPosition { epoch: Epoch(1), offset: 90 }));
+    let (memory_limit, used_databases) = (Some(1 << 30), Some(10));
+    let heartbeat = Heartbeat { epoch_start, memory_limit, used_databases, ..heartbeat(ControlFormat(4)) };
+    check_message(&ControlMessage::Heartbeat(heartbeat.into()), lines.next());
+    check_message(&ControlMessage::Forgotten(NodeId(7), 8), lines.next());
     check_typed(&DeploymentEntry::CreateUser("a".into(), "on".into(), 3), lines.next());
 }
 

@@ -1,9 +1,9 @@
-//! Conversion from and to format 1, which commit ac13d391 reads. Its records cannot gain a field, so it keeps facts in the fields of
+//! Reads format 1. Its records cannot gain a field, so it keeps facts in the fields of
 //! others. No other module knows that.
 //!
 //! | Fact | In format 1 |
 //! |---|---|
-//! | a program's versions | the highest bits of a heartbeat's sequence number, and the end of a handshake's nonce |
+//! | a program's versions | the highest bits of a heartbeat's sequence number |
 //! | a witness | the highest priority |
 //! | a public key | the name of a removed user |
 //! | hostnames, departures, search indexes, the shared key, a repeated REPLICAOF | settings whose names contain a blank |
@@ -14,19 +14,11 @@ use redoubt_ha::entry::TopologyEntry;
 use redoubt_ha::message::{ControlMessage, Heartbeat};
 use redoubt_ha::topology::Topology;
 use redoubt_ha::topology::{Announcement, Departure, SearchDefinitions, TopologyMember};
-use redoubt_ha::{ControlFormat, Fact, Incarnation, NodeId, SafetyRules};
+use redoubt_ha::{Fact, Incarnation, NodeId, SafetyRules};
 use std::collections::BTreeMap;
 
-/// The end of the nonces of ac13d391, by which it differs from the versions that are refused.
-pub(crate) const NONCE_MARK: &[u8] = b"address1";
-
-/// The longer end of a program that exchanges the names of deployments in the handshake.
-pub(crate) const NONCE_MARK_NAMES: &[u8] = b"names-02address1";
-
-/// Bits of a sequence number: version 1 of the commands between nodes, and a key for each node.
-const SEQ_CAPABILITIES: u64 = 1 << 56 | 1 << 55;
-/// The bit below them: the sender accepts format 2.
-const SEQ_FORMAT_2: u64 = 1 << 54;
+/// The lowest of the bits of a sequence number that tell versions.
+const SEQ_VERSIONS: u64 = 1 << 54;
 const WITNESS_PRIORITY: u32 = u32::MAX;
 
 const KEY: &str = "node ";
@@ -41,11 +33,8 @@ const HEARTBEAT: u8 = 0;
 const ANNOUNCE: u8 = 1;
 
 /// A record that exists in format 1.
-pub(crate) trait V1Record: Sized {
+pub(super) trait V1Record: Sized {
     const KIND: RecordKind;
-
-    /// Returns `None` if format 1 cannot express the value.
-    fn encode_v1(&self) -> Option<Result<Vec<u8>, CodecError>>;
 
     fn decode_v1(bytes: &[u8]) -> Result<Self, CodecError>;
 }
@@ -53,45 +42,9 @@ pub(crate) trait V1Record: Sized {
 /// Client address, peer address, zone and priority.
 type V1Announcement = (String, String, String, u32);
 
-fn announcement_to_v1(announcement: &Announcement) -> V1Announcement {
-    let Announcement { clients, peers, zone, priority, witness } = announcement.clone();
-    (clients, peers, zone, if witness { WITNESS_PRIORITY } else { priority })
-}
-
 fn announcement_from_v1((clients, peers, zone, priority): V1Announcement) -> Announcement {
     let witness = priority == WITNESS_PRIORITY;
     Announcement { clients, peers, zone, priority: if witness { 0 } else { priority }, witness }
-}
-
-/// Returns the setting or the user that stands for a fact.
-fn disguise(fact: &Fact) -> Option<TopologyEntry> {
-    let (name, value) = match fact {
-        Fact::Format(_) | Fact::WrongClocks(_) | Fact::FileUsers(_) | Fact::KeptShards(_) => return None,
-        Fact::Caches(_)
-        | Fact::ReplacesNobody(_)
-        | Fact::ChosenPrimary(_)
-        | Fact::ChosenReplica(_)
-        | Fact::PasswordGrace(..) => {
-            return None;
-        }
-        Fact::AddKey(node, key) | Fact::RemoveKey(node, key) => {
-            let digits: String = key.iter().map(|byte| format!("{byte:02x}")).collect();
-            let rules = matches!(fact, Fact::AddKey(..)).then(String::new);
-            return Some(TopologyEntry::User { name: format!("{KEY}{:016x} {digits}", node.0), rules });
-        }
-        Fact::Nothing => (String::new(), None),
-        Fact::SharedKey(key) => (SHARED_KEY.into(), key.clone()),
-        Fact::Hostname(node, name) => (format!("{HOSTNAME}{:016x}", node.0), name.clone()),
-        Fact::Departure(node, why) => {
-            let word = why.map(|why| if why == Departure::Removed { "removed" } else { "replaced" });
-            (format!("{LEAVING}{:016x}", node.0), word.map(Into::into))
-        }
-        Fact::SearchIndexes(SearchDefinitions { version, calls }) => {
-            (SEARCH_INDEXES.into(), Some(format!("{version} {}", Base64::encode_string(calls))))
-        }
-        Fact::FollowRepeated(at) => (FOLLOW_REPEATED.into(), Some(at.to_string())),
-    };
-    Some(TopologyEntry::Set { name, value })
 }
 
 /// Returns the fact for which a setting or a user stands, if any.
@@ -129,67 +82,21 @@ fn reveal(entry: &TopologyEntry) -> Option<Fact> {
 impl V1Record for ControlMessage {
     const KIND: RecordKind = RecordKind::Control;
 
-    fn encode_v1(&self) -> Option<Result<Vec<u8>, CodecError>> {
-        let ControlMessage::Heartbeat(heartbeat) = self else { return Some(codec::encode(Self::KIND, self)) };
-        let Heartbeat {
-            from,
-            seq,
-            sent,
-            announcement,
-            position,
-            stalled_for,
-            writable,
-            leading,
-            max_format,
-            ..
-        } = &**heartbeat;
-        let seq = seq | SEQ_CAPABILITIES | if *max_format > ControlFormat::V1 { SEQ_FORMAT_2 } else { 0 };
-        let announcement = announcement_to_v1(announcement);
-        let fields = (HEARTBEAT, from, seq, sent, announcement, position, stalled_for, writable, leading);
-        Some(codec::encode(Self::KIND, &fields))
-    }
-
     fn decode_v1(bytes: &[u8]) -> Result<ControlMessage, CodecError> {
         if bytes.get(HEADER) != Some(&HEARTBEAT) {
             return codec::decode(Self::KIND, bytes);
         }
         let ((_, from, seq), (sent, announcement, position, stalled_for, writable, leading)) =
             codec::decode::<((u8, _, u64), _)>(Self::KIND, bytes)?;
-        let max_format = ControlFormat(if seq & SEQ_FORMAT_2 == 0 { 1 } else { 2 });
-        let (seq, announcement) = (seq % SEQ_FORMAT_2, announcement_from_v1(announcement));
-        let heartbeat = Heartbeat {
-            from,
-            seq,
-            sent,
-            announcement,
-            position,
-            stalled_for,
-            writable,
-            leading,
-            max_format,
-            unix_ms: None,
-            lost: None,
-            storage: None,
-            contacts: Default::default(),
-            snapshot_turn: 0,
-            slow: Vec::new(),
-        };
+        let bare = Heartbeat::new(from, announcement_from_v1(announcement));
+        let heartbeat =
+            Heartbeat { seq: seq % SEQ_VERSIONS, sent, position, stalled_for, writable, leading, ..bare };
         Ok(ControlMessage::Heartbeat(Box::new(heartbeat)))
     }
 }
 
 impl V1Record for TopologyEntry {
     const KIND: RecordKind = RecordKind::Proposal;
-
-    fn encode_v1(&self) -> Option<Result<Vec<u8>, CodecError>> {
-        Some(match self {
-            TopologyEntry::Announce { process, announcement } => {
-                codec::encode(Self::KIND, &(ANNOUNCE, process, announcement_to_v1(announcement)))
-            }
-            TopologyEntry::Fact(fact) => codec::encode(Self::KIND, &disguise(fact)?),
-            other => codec::encode(Self::KIND, other),
-        })
-    }
 
     fn decode_v1(bytes: &[u8]) -> Result<TopologyEntry, CodecError> {
         if bytes.get(HEADER) == Some(&ANNOUNCE) {
@@ -202,27 +109,6 @@ impl V1Record for TopologyEntry {
 
 impl V1Record for Topology {
     const KIND: RecordKind = RecordKind::Facts;
-
-    fn encode_v1(&self) -> Option<Result<Vec<u8>, CodecError>> {
-        let mut facts = vec![Fact::SharedKey(self.shared_key.clone())];
-        facts.extend(self.keys.iter().map(|(node, key)| Fact::AddKey(*node, *key)));
-        facts.extend(self.hostnames.iter().map(|(node, name)| Fact::Hostname(*node, Some(name.clone()))));
-        facts.extend(self.departures().map(|(node, why)| Fact::Departure(node, Some(why))));
-        facts
-            .extend(Some(self.search_indexes.clone()).filter(|all| all.version > 0).map(Fact::SearchIndexes));
-        facts.extend(self.follow_repeated.map(Fact::FollowRepeated));
-        let mut all =
-            Topology { settings: self.settings.clone(), users: self.users.clone(), ..Topology::default() };
-        facts.iter().filter_map(disguise).for_each(|entry| _ = all.apply(&entry, SafetyRules::default()));
-        let members = self
-            .members
-            .iter()
-            .map(|(node, member)| (node, member.incarnation, announcement_to_v1(&member.announcement)));
-        let Topology { mandate, controller, forgotten, shards, slots, .. } = self;
-        let fields =
-            (mandate, controller, Vec::from_iter(members), forgotten, shards, slots, all.settings, all.users);
-        Some(codec::encode(Self::KIND, &fields))
-    }
 
     fn decode_v1(bytes: &[u8]) -> Result<Topology, CodecError> {
         let (mandate, controller, members, forgotten, shards, slots, texts) =

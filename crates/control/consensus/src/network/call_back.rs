@@ -24,7 +24,6 @@ const ATTEMPT: Duration = Duration::from_millis(150);
 ///
 /// # Errors
 /// If no socket of that family can be opened.
-#[doc(hidden)]
 pub fn is_own_ip(ip: IpAddr) -> std::io::Result<bool> {
     let (ip, port) = (ip.to_canonical(), 9);
     match UdpSocket::bind((ip, 0)) {
@@ -118,7 +117,7 @@ impl RaftTransport {
         self.note_connection(local);
         let arrival = match *purpose {
             _ if self.has_set_address => return,
-            CallPurpose::Unknown => Arrival::Near(local.to_canonical()),
+            CallPurpose::Unknown => return,
             CallPurpose::Link(dialled) | CallPurpose::Probe(dialled) => Arrival::At(dialled),
             CallPurpose::Correction { found, missed } => Arrival::Instead { found, missed },
         };

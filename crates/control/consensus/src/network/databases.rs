@@ -2,9 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The names under which commit f2bb01f8 has its number among the settings that must be equal.
-const SETTINGS: [&str; 2] = ["databases", "cluster-databases"];
-
 /// The databases of a node that holds data.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DatabaseCounts {
@@ -17,12 +14,6 @@ pub(crate) struct DatabaseCounts {
 }
 
 impl DatabaseCounts {
-    /// Takes the number from the settings that a node of commit f2bb01f8 sends.
-    pub(super) fn from_shape(shape: &[(String, String)]) -> Option<DatabaseCounts> {
-        let (setting, all) = shape.iter().find(|(name, _)| SETTINGS.contains(&name.as_str()))?;
-        Some(DatabaseCounts { setting: setting.clone(), all: all.parse().ok()?, used: 0 })
-    }
-
     /// Describes the database with keys that this node or the other one lacks.
     pub(super) fn lack(&self, other: &DatabaseCounts) -> Option<String> {
         let (all, place, used) = if self.all < other.used {

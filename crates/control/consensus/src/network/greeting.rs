@@ -1,4 +1,4 @@
-//! The facts that a node adds to its proof in the handshake. They are numbered fields, of which earlier releases read only the first two.
+//! The facts that a node adds to its proof in the handshake. They are numbered fields, so that a later program can add some.
 
 use super::databases::DatabaseCounts;
 use super::file_age::WriteCount;
@@ -11,7 +11,7 @@ use std::net::SocketAddr;
 /// The origin of the address with which a node introduces itself.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum AddressStatus {
-    /// Its settings name the address, or it is of an earlier release. Nobody checks it.
+    /// Its settings name the address. Nobody checks it.
     #[default]
     Set,
     /// The node has chosen the address, and waits for a call there.
@@ -23,7 +23,7 @@ pub(super) enum AddressStatus {
 /// The reason for a connection, with the address that the caller has dialled.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum CallPurpose {
-    /// The sender is the called node, or of an earlier release.
+    /// The sender is the called node.
     #[default]
     Unknown,
     /// Frames follow.
@@ -44,8 +44,8 @@ impl CallPurpose {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Greeting {
     pub(super) name: DeploymentName,
-    /// A random number that tells this process from one in a copy of its folder; `None` from an earlier release.
-    pub(super) process: Option<u64>,
+    /// A random number that tells this process from one in a copy of its folder.
+    pub(super) process: u64,
     /// The settings that must be equal on all nodes that have them, with their values.
     pub(super) shape: Vec<(String, String)>,
     pub(super) address: AddressStatus,
@@ -54,7 +54,7 @@ pub(super) struct Greeting {
     pub(super) log: LogTail,
     /// The highest count of writes that the node remembers of the peer.
     pub(super) remembered: Option<WriteCount>,
-    /// `None` from a witness, and from a release before f2bb01f8.
+    /// `None` from a witness.
     pub(super) databases: Option<DatabaseCounts>,
 }
 
@@ -76,7 +76,7 @@ impl Serialize for Greeting {
         let values = [
             codec::encode_field(&name.name),
             codec::encode_field(&name.identity),
-            codec::encode_field(process),
+            codec::encode_field(&Some(process)),
             codec::encode_field(shape),
             codec::encode_field(address),
             codec::encode_field(purpose),
@@ -99,12 +99,11 @@ impl<'de> Deserialize<'de> for Greeting {
             found.map_or_else(|| Ok(T::default()), |(_, bytes)| codec::decode_field(bytes).map_err(E::custom))
         }
         let all = Vec::<(u16, Vec<u8>)>::deserialize(deserializer)?;
-        let shape: Vec<_> = field(&all, 4)?;
         Ok(Greeting {
-            databases: field::<Option<_>, _>(&all, 9)?.or_else(|| DatabaseCounts::from_shape(&shape)),
+            databases: field(&all, 9)?,
             name: DeploymentName { name: field(&all, 1)?, identity: field(&all, 2)? },
-            process: field(&all, 3)?,
-            shape,
+            process: field::<Option<_>, _>(&all, 3)?.ok_or_else(|| de::Error::missing_field("process"))?,
+            shape: field(&all, 4)?,
             address: field(&all, 5)?,
             purpose: field(&all, 6)?,
             log: field(&all, 7)?,
@@ -123,11 +122,11 @@ mod tests {
     }
 
     #[test]
-    fn earlier_releases_send_and_read_only_the_name() {
+    fn a_greeting_is_read_as_it_is_written() {
         let name = DeploymentName { name: "a".into(), identity: "b".into() };
         let greeting = Greeting {
-            name: name.clone(),
-            process: Some(7),
+            name,
+            process: 7,
             shape: vec![("cluster-enabled".into(), "no".into())],
             databases: Some(DatabaseCounts { setting: "databases".into(), all: 16, used: 3 }),
             address: AddressStatus::Reached,
@@ -136,7 +135,5 @@ mod tests {
             remembered: Some(WriteCount { process: 1, writes: 2 }),
         };
         assert_eq!(read_as::<Greeting>(&greeting), greeting);
-        assert_eq!(read_as::<DeploymentName>(&greeting), name);
-        assert_eq!(read_as::<Greeting>(&name), Greeting { name, ..Greeting::default() });
     }
 }

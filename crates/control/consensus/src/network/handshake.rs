@@ -20,7 +20,6 @@ use super::greeting::Greeting;
 use super::keyring::{Credential, Keyring};
 use super::secret::Secret;
 use super::wire::{self, ReadTimeouts, WireError};
-use crate::format::v1::{NONCE_MARK, NONCE_MARK_NAMES};
 use crate::storage::{LogHistory, LogTail};
 use hmac::Mac;
 use redoubt_ha::admission::NodePlaces;
@@ -55,17 +54,11 @@ pub(super) struct Introduction {
 }
 
 impl Introduction {
-    fn tells_name(&self) -> bool {
-        self.protocol > 1 || self.nonce.ends_with(NONCE_MARK_NAMES)
-    }
-
     /// Returns the reason, if any, why this program cannot work with the node's.
     fn version_refusal(&self) -> Option<HandshakeRefusal> {
-        match self.protocol {
-            1 if !self.nonce.ends_with(NONCE_MARK) => Some(HandshakeRefusal::Protocol(0)),
-            format => (format == 0 || format > ControlFormat::NEWEST.0.into())
-                .then_some(HandshakeRefusal::Protocol(format)),
-        }
+        // A node of 93318ed2 names format 1 while it is empty. Earlier programs refuse this one by themselves.
+        let is_known = (1..=ControlFormat::NEWEST.0.into()).contains(&self.protocol);
+        (!is_known).then_some(HandshakeRefusal::Protocol(self.protocol))
     }
 }
 
@@ -77,19 +70,18 @@ pub(super) enum HandshakeStep {
         target: Option<u64>,
     },
     Challenge(Introduction),
-    Proof([u8; 32]),
-    Welcome([u8; 32]),
+    /// Two numbers that only refused programs send.
+    Unused2,
+    Unused3,
     Refused(HandshakeRefusal),
-    /// In place of `Proof`, to a node that reads it.
-    NamedProof([u8; 32], Greeting),
-    /// In place of `Welcome`, to a node that has told its process.
-    NamedWelcome([u8; 32], Greeting),
+    Proof([u8; 32], Greeting),
+    Welcome([u8; 32], Greeting),
 }
 
 /// The reason for refusing a peer, sent to it and logged on both sides.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, thiserror::Error)]
 pub(super) enum HandshakeRefusal {
-    /// The format of the refused node; 0 for a program from before ac13d391.
+    /// The format of the refused node.
     #[error("their versions do not fit together: {}", version_advice(*.0))]
     Protocol(u16),
     #[error("the nodes have different passwords. Set the same masterauth on all")]
@@ -109,10 +101,10 @@ pub(super) enum HandshakeRefusal {
 }
 
 fn version_advice(format: u16) -> String {
-    match format {
-0 => "it is older than commit ac13d391. Upgrade all nodes to that commit first, or stop all and start them with this version".into(),
-_ => format!("the deployment uses control format {format}. Upgrade the node that cannot read it"),
-}
+    match format > ControlFormat::NEWEST.0.into() {
+        true => format!("the deployment uses control format {format}. Upgrade the node that cannot read it"),
+        false => "the other node is older than commit 93318ed2. Upgrade all nodes to that commit first, or stop all and start them with this version".into(),
+    }
 }
 
 /// The reason why a handshake failed.
@@ -174,12 +166,9 @@ pub(super) struct Authenticator {
 }
 
 /// Returns an unpredictable nonce.
-pub(super) fn nonce(format: ControlFormat) -> std::io::Result<[u8; 32]> {
+pub(super) fn nonce() -> std::io::Result<[u8; 32]> {
     let mut nonce = [0; 32];
     getrandom::fill(&mut nonce).map_err(std::io::Error::other)?;
-    if format == ControlFormat::V1 {
-        nonce[32 - NONCE_MARK_NAMES.len()..].copy_from_slice(NONCE_MARK_NAMES);
-    }
     Ok(nonce)
 }
 
@@ -226,12 +215,12 @@ impl Authenticator {
     }
 
     /// True if another process runs with the peer's id. A process that has merely moved takes its new place at once.
-    fn has_rival(&self, other: &Introduction, process: Option<u64>) -> bool {
-        if other.node == self.me.node && process.is_some() {
+    fn has_rival(&self, other: &Introduction, process: u64) -> bool {
+        if other.node == self.me.node {
             return process != self.greeting.process;
         }
         let (mut processes, mut places) = (self.processes.lock(), self.places.lock());
-        if process.is_some() && processes.get(&other.node) == process.as_ref() {
+        if processes.get(&other.node) == Some(&process) {
             places.move_to(NodeId(other.node), &other.address);
         } else if places.rival(crate::now(), NodeId(other.node), &other.address).is_some() {
             return true;
@@ -239,7 +228,7 @@ impl Authenticator {
         if processes.len() >= PROCESSES_MAX {
             processes.clear();
         }
-        processes.extend(process.map(|process| (other.node, process)));
+        processes.insert(other.node, process);
         false
     }
 
@@ -282,14 +271,9 @@ impl Authenticator {
         let mut untried = self.credentials_of(&other).skip(self.refused);
         let (credential, secret) = untried.next().ok_or(HandshakeError::Unexpected)?;
         let proof = secret.mac("caller", &hello, &challenge).finalize().into_bytes();
-        let step = match other.tells_name() {
-            true => HandshakeStep::NamedProof(proof.into(), self.greeting_for(&other)),
-            false => HandshakeStep::Proof(proof.into()),
-        };
-        send(stream, &step).await?;
+        send(stream, &HandshakeStep::Proof(proof.into(), self.greeting_for(&other))).await?;
         let (proof, greeting) = match self.next(stream).await {
-            Ok(HandshakeStep::Welcome(proof)) => (proof, Greeting::default()),
-            Ok(HandshakeStep::NamedWelcome(proof, greeting)) => (proof, greeting),
+            Ok(HandshakeStep::Welcome(proof, greeting)) => (proof, greeting),
             Ok(_) => return Err(HandshakeError::Unexpected),
             Err(HandshakeError::Refused(HandshakeRefusal::Secret)) if untried.next().is_some() => {
                 return Err(HandshakeError::NextCredential);
@@ -343,12 +327,8 @@ impl Authenticator {
         if other.node == self.me.node && other.cluster == self.me.cluster && is_other {
             return Err(self.refuse(stream, HandshakeRefusal::Duplicate).await);
         }
-        let (proof, greeting) = match self.next(stream).await? {
-            HandshakeStep::Proof(proof) => {
-                (proof, Greeting { name: self.greeting.name.clone(), ..Greeting::default() })
-            }
-            HandshakeStep::NamedProof(proof, greeting) => (proof, greeting),
-            _ => return Err(HandshakeError::Unexpected),
+        let HandshakeStep::Proof(proof, greeting) = self.next(stream).await? else {
+            return Err(HandshakeError::Unexpected);
         };
         let is_proved = |(_, secret): &(Credential, Secret)| {
             secret.mac("caller", &hello, &challenge).verify_slice(&proof).is_ok()
@@ -370,11 +350,7 @@ impl Authenticator {
             return Err(self.refuse(stream, HandshakeRefusal::AnotherNode(self.me.node)).await);
         }
         let proof = secret.mac("called", &hello, &challenge).finalize().into_bytes();
-        let welcome = match greeting.process {
-            Some(_) => HandshakeStep::NamedWelcome(proof.into(), self.greeting_for(other)),
-            None => HandshakeStep::Welcome(proof.into()),
-        };
-        send(stream, &welcome).await?;
+        send(stream, &HandshakeStep::Welcome(proof.into(), self.greeting_for(other))).await?;
         self.check_shape(&greeting)?;
         Ok((other.clone(), greeting, credential))
     }

@@ -46,8 +46,8 @@ impl std::fmt::Debug for KeyPair {
 pub(super) enum Credential {
     /// The keys of both nodes. This is the other node's.
     Member(PublicKey),
-    /// A secret that many know: a password, or the shared key of a deployment with nodes of earlier versions.
-    Common(Secret),
+    /// The secret of a password.
+    Password(Secret),
 }
 
 /// All credentials that this node accepts now.
@@ -56,8 +56,6 @@ pub(crate) struct Keyring {
     pub(crate) own: Arc<KeyPair>,
     /// The secrets of the passwords that admit a node.
     pub(crate) passwords: Vec<Secret>,
-    /// The key that all members share while some have none of their own.
-    pub(crate) shared: Option<Secret>,
     /// The other members, as far as this node has applied the log.
     pub(crate) members: MemberKeys,
     /// Nodes that were removed. Only a password admits them, so that they can be told.
@@ -76,7 +74,6 @@ impl Keyring {
         Keyring {
             own: Arc::new(own),
             passwords: vec![password],
-            shared: None,
             members: MemberKeys::new(),
             forgotten: BTreeSet::new(),
             introduced: BTreeMap::new(),
@@ -91,18 +88,17 @@ impl Keyring {
         let trusted = self.introduced.iter().filter(|(by, _)| !is_forgotten && self.members.contains_key(by));
         let key = self.members.get(&node).or_else(|| trusted.filter_map(|(_, keys)| keys.get(&node)).next());
         let passwords = self.passwords.iter().filter(|_| is_local || !self.is_protected);
-        let common = passwords.chain(self.shared.iter().filter(|_| !is_forgotten));
         key.copied()
             .map(Credential::Member)
             .into_iter()
-            .chain(common.cloned().map(Credential::Common))
+            .chain(passwords.cloned().map(Credential::Password))
             .collect()
     }
 
     pub(super) fn secret_of(&self, credential: &Credential) -> Option<Secret> {
         match credential {
             Credential::Member(key) => self.own.secret_with(key),
-            Credential::Common(secret) => Some(secret.clone()),
+            Credential::Password(secret) => Some(secret.clone()),
         }
     }
 
@@ -165,13 +161,13 @@ mod tests {
 
     #[test]
     fn protected_mode_leaves_other_machines_the_keys() {
-        let (password, shared) = (Secret([0; 32]), Secret([1; 32]));
+        let password = Secret([0; 32]);
         let mut ring = Keyring::new(pair(1), password.clone());
-        (ring.members, ring.shared, ring.is_protected) = (keys(&[2]), Some(shared.clone()), true);
+        (ring.members, ring.is_protected) = (keys(&[2]), true);
         ring.forgotten.insert(3);
-        let expected = [Credential::Member(pair(2).public), Credential::Common(shared)];
+        let expected = [Credential::Member(pair(2).public)];
         assert_eq!(ring.credentials_of(2, false), expected);
         assert_eq!(ring.credentials_of(3, false), []);
-        assert_eq!(ring.credentials_of(3, true), [Credential::Common(password)]);
+        assert_eq!(ring.credentials_of(3, true), [Credential::Password(password)]);
     }
 }

@@ -95,8 +95,6 @@ struct OpenLink {
     /// True if a request or message was sent since the last ping.
     is_used: Arc<AtomicBool>,
     is_encrypted: bool,
-    /// True if the peer checks this node's address by itself. An earlier release only dials it to answer a message.
-    calls_back: bool,
 }
 
 /// The state of an outgoing link: up with its connection, or down with the number of attempts and the last error.
@@ -248,7 +246,7 @@ impl RaftLink {
     pub(super) fn control(&self, bytes: Vec<u8>, awaits_call: bool) {
         *self.used.lock() = Instant::now();
         match &*self.state.borrow() {
-            RaftLinkState::Up(live) if awaits_call && live.calls_back => live.is_used.store(true, Relaxed),
+            RaftLinkState::Up(live) if awaits_call => live.is_used.store(true, Relaxed),
             RaftLinkState::Up(live) => match codec::encode(RecordKind::Frame, &Frame::Control(bytes)) {
                 Ok(bytes) => {
                     live.is_used.store(true, Relaxed);
@@ -338,7 +336,6 @@ async fn run(
         ping: Arc::default(),
         is_used: Arc::new(AtomicBool::new(true)),
         is_encrypted: other.is_encrypted,
-        calls_back: other.greeting.process.is_some(),
     };
     tracing::debug!("Connected to Raft peer {:016x} at {} ({class:?})", peer.node, peer.address);
     state.send_replace(RaftLinkState::Up(live.clone()));

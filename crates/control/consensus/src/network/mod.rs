@@ -56,7 +56,7 @@ use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::atomic::{AtomicU8, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 use tokio::sync::watch;
@@ -147,7 +147,6 @@ pub(super) struct RaftTransport {
     pub(super) file_age: Arc<FileAge>,
     history: LogHistory,
     pub(super) is_witness: AtomicBool,
-    pub(super) format: AtomicU8,
     /// The highest commit index that a leader has told.
     pub(super) leader_commit: AtomicU64,
     pub(super) name: Mutex<DeploymentName>,
@@ -210,7 +209,6 @@ impl RaftTransport {
             file_age: Arc::new(file_age),
             history,
             is_witness: AtomicBool::new(false),
-            format: AtomicU8::new(ControlFormat::V1.0),
             leader_commit: AtomicU64::new(0),
             began: Instant::now(),
             peer_times: Mutex::default(),
@@ -227,10 +225,6 @@ impl RaftTransport {
 
     pub(super) fn me(&self) -> Peer {
         self.me.lock().clone()
-    }
-
-    pub(super) fn format(&self) -> ControlFormat {
-        ControlFormat(self.format.load(Relaxed))
     }
 
     pub(super) fn set_cluster(&self, cluster: u128) {
@@ -272,15 +266,21 @@ impl RaftTransport {
 
     fn party(&self, timeouts: ReadTimeouts) -> io::Result<Authenticator> {
         let Peer { node, incarnation, address, cluster } = self.me();
-        let format = self.format();
-        let nonce = handshake::nonce(format)?;
-        let me = Introduction { protocol: format.0.into(), cluster, node, incarnation, address, nonce };
+        let nonce = handshake::nonce()?;
+        let me = Introduction {
+            protocol: ControlFormat::NEWEST.0.into(),
+            cluster,
+            node,
+            incarnation,
+            address,
+            nonce,
+        };
         let name = self.name.lock().clone();
         let shape = self.shape.lock().clone();
         let databases = self.databases.lock().clone();
         Ok(Authenticator {
             me,
-            greeting: Greeting { name, process: Some(self.process), shape, databases, ..Greeting::default() },
+            greeting: Greeting { name, process: self.process, shape, databases, ..Greeting::default() },
             places: Arc::clone(&self.places),
             processes: Arc::clone(&self.processes),
             keyring: self.keyring.borrow().clone(),

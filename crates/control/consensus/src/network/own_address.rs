@@ -10,7 +10,6 @@ const AVOIDED_FOR: Duration = Duration::from_secs(60);
 
 /// The address of this node's port for nodes, as far as it is known.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct OwnAddress {
     /// The address that this node offers; `None` until it has a route to another.
     pub offered: Option<SocketAddr>,
@@ -25,8 +24,6 @@ pub(super) enum Arrival {
     At(SocketAddr),
     /// The caller has dialled `found`, because nothing answered at `missed`.
     Instead { found: SocketAddr, missed: Option<SocketAddr> },
-    /// An earlier release does not say what it has dialled. Its connection ends at this address.
-    Near(IpAddr),
 }
 
 /// The state machine that finds this node's address.
@@ -115,8 +112,6 @@ impl AddressSearch {
         let may_move_to = |to: &SocketAddr| !is_loopback(*to) || offered.is_none_or(is_loopback);
         let reached = match arrival {
             Arrival::At(dialled) => offered.filter(|offered| *offered == dialled),
-            Arrival::Near(_) if self.own.is_reached => None,
-            Arrival::Near(local) => self.listening_near(local).filter(may_move_to).or(offered),
             Arrival::Instead { found, missed } if missed == offered && may_move_to(&found) => {
                 self.missed.retain(|_, at| now - *at < AVOIDED_FOR);
                 if self.own.is_reached && self.missed.contains_key(&found) {
@@ -193,9 +188,6 @@ mod tests {
         search.connect(at("127.0.1.1").ip(), has_ip);
         search.arrive(now, instead("127.0.1.1", "10.0.0.1"), has_ip);
         assert_eq!(search.own(), own("10.0.0.1", false));
-        // Through a sidecar, the connection of an earlier release ends on loopback.
-        search.arrive(now, Arrival::Near(at("127.0.0.1").ip()), has_ip);
-        assert_eq!(search.own(), own("10.0.0.1", true));
     }
 
     #[test]

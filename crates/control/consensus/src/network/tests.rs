@@ -194,7 +194,7 @@ async fn nodes_of_different_shapes_both_name_the_setting() {
 
 #[tokio::test]
 async fn a_node_of_a_version_that_is_too_old_or_too_new_is_told_the_way() {
-    for (protocol, advice) in [(1, "older than commit ac13d391"), (200, "control format 200")] {
+    for (protocol, advice) in [(0, "older than commit 93318ed2"), (200, "control format 200")] {
         let (caller, answerer) = (net(1, None, "secret"), net(2, None, "secret"));
         let (mut near, mut far) = tokio::io::duplex(1 << 16);
         let (mut calls, answers) = (caller.party(PATIENCE).unwrap(), answerer.party(PATIENCE).unwrap());
@@ -220,9 +220,10 @@ async fn an_answerer_without_the_secret_is_found_out() {
         far.write_all(&challenge).await.unwrap();
         let proof: handshake::HandshakeStep =
             wire::read(&mut far, RecordKind::Handshake, PATIENCE).await.unwrap();
-        let handshake::HandshakeStep::NamedProof(proof, _) = proof else { panic!("{proof:?}") };
+        let handshake::HandshakeStep::Proof(proof, greeting) = proof else { panic!("{proof:?}") };
         let welcome =
-            codec::encode(RecordKind::Handshake, &handshake::HandshakeStep::Welcome(proof)).unwrap();
+            codec::encode(RecordKind::Handshake, &handshake::HandshakeStep::Welcome(proof, greeting))
+                .unwrap();
         far.write_all(&welcome).await.unwrap();
     };
     let (call, ()) = tokio::join!(calls.call(&mut near, None), impostor);

@@ -178,7 +178,7 @@ where
 mod tests {
     use super::*;
 
-    /// Released nodes read these bytes, whatever layout openraft gives its types.
+    /// Other nodes read these bytes, whatever layout openraft gives its types.
     #[test]
     fn votes_and_answers_to_entries_keep_their_bytes() {
         fn body(message: &impl Serialize) -> Vec<u8> {

@@ -81,7 +81,7 @@ impl RetryingBackend<FileBackend> {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "the file is empty"));
         }
         let second = file.try_clone()?;
-        let inner = FileBackend::new(file).map_err(io_error)?;
+        let inner = FileBackend::new(file);
         let patient = RetryingBackend { inner, file: Some(Mutex::new(second)), space: Arc::clone(space) };
         if let Err(error) = patient.reserve(len) {
             tracing::warn!(
@@ -124,33 +124,33 @@ fn set_aside(_: &File, _: u64) -> io::Result<()> {
 }
 
 impl<B: StorageBackend> StorageBackend for RetryingBackend<B> {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.inner.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.inner.read(offset, out)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         if len < self.inner.len()? {
             self.inner.set_len(len)?;
             // What was given back may be another's by now: then it is waited for when it is needed.
             let _ = self.reserve(len);
             return Ok(());
         }
-        self.space.write(|| self.reserve(len).and_then(|()| self.inner.set_len(len)))
+        Ok(self.space.write(|| self.reserve(len).and_then(|()| Ok(self.inner.set_len(len)?)))?)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         self.inner.sync_data()
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.space.write(|| self.inner.write(offset, data))
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        Ok(self.space.write(|| Ok(self.inner.write(offset, data)?))?)
     }
 
-    fn close(&self) -> io::Result<()> {
+    fn close(&self) -> Result<(), BackendError> {
         self.inner.close()
     }
 

@@ -24,7 +24,6 @@ pub(super) use meter::DiskMeter;
 pub(super) use open::{
     FORK, IdentityStore, NodeIdentity, OUTDATED, PRIVATE_KEY, RESERVED_LIVES, RaftStore, StorageParts,
 };
-#[doc(hidden)]
 pub use open::{deployment_of_backup, restore_backup};
-pub use open::{discard, has_record, leave, leave_for, refound};
+pub use open::{discard, has_record, leave, refound};
 pub use state::Applied;

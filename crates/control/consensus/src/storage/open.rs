@@ -227,19 +227,12 @@ pub fn discard(directory: &Path) -> io::Result<()> {
     redoubt_fsync::sync_folder(directory)
 }
 
-/// The node leaves its group to join another, under the id that it has. It remembers nothing but these notes.
+/// The node leaves its group to join another, under the id that it has. It remembers nothing but these notes. If the new deployment's
+/// id is known, the node accepts no other from now on.
 ///
 /// # Errors
 /// When the directory cannot be read or written.
-pub fn leave(directory: &Path, notes: BTreeMap<String, Vec<u8>>) -> io::Result<()> {
-    leave_for(directory, None, notes)
-}
-
-/// Like `leave`, when the new deployment's id is known: the node accepts no other from now on.
-///
-/// # Errors
-/// As [`leave`].
-pub fn leave_for(
+pub fn leave(
     directory: &Path,
     cluster: Option<u128>,
     mut notes: BTreeMap<String, Vec<u8>>,

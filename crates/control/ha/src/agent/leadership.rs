@@ -9,7 +9,7 @@ use crate::ids::{Epoch, NodeId, Process, SetVersion, ShardId, ShardPosition};
 use crate::message::PrimaryReport;
 use crate::rules::{SafetyRule, SafetyRules};
 use crate::time::{Time, TimeSpan, Timing};
-use crate::topology::{ControlFormat, Shard, Topology};
+use crate::topology::{Shard, Topology};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Lag of a replica that has not acknowledged everything: the end offset of the log when it fell behind, and the time
@@ -173,8 +173,7 @@ impl Leadership {
                 || topology.is_only_fenced(&topology.shards[&self.shard]))
             .then(|| self.required(topology).filter(counts).collect()),
             lease_until: if self.serving { self.lease_until } else { Time(0) },
-            // Nodes of format 1 cannot read `Heartbeat::slow`.
-            holdup: timing.holdup.filter(|_| topology.format > ControlFormat::V1 && !topology.acks_local()),
+            holdup: timing.holdup.filter(|_| !topology.acks_local()),
             spared: self
                 .spared
                 .iter()

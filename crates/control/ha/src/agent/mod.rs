@@ -411,22 +411,15 @@ impl Agent {
         let is_in_sync =
             self.topology.shard_of(self.me.node).is_some_and(|(_, shard)| shard.is_in_sync(self.me));
         effects.push(AgentEffect::Heartbeat(Box::new(Heartbeat {
-            from: self.me,
             seq: self.seq,
             sent: now,
-            announcement: self.announcement.clone(),
             position: self.position.filter(|_| !self.announcement.is_witness()),
             stalled_for: self.stalled_for,
             // A recovery passes over a writable node without a position.
             writable: self.writable && (self.position.is_some() || is_in_sync),
             leading,
-            max_format: crate::ControlFormat::V1,
-            unix_ms: None,
-            lost: None,
-            storage: None,
-            contacts: Default::default(),
-            snapshot_turn: 0,
             slow,
+            ..Heartbeat::new(self.me, self.announcement.clone())
         })));
     }
 

@@ -12,13 +12,13 @@ fn process(node: u64) -> Process {
     Process { node: NodeId(node), incarnation: Incarnation(1) }
 }
 
-/// Two shards in format 3: nodes 1 and 2, and nodes 3 and 4.
+/// Two shards: nodes 1 and 2, and nodes 3 and 4.
 struct Cluster(Topology);
 
 impl Cluster {
     fn new() -> Cluster {
         let mut cluster = Cluster(Topology::default());
-        cluster.apply(&TopologyEntry::Fact(Fact::Format(ControlFormat::V3))).unwrap();
+        cluster.apply(&TopologyEntry::Fact(Fact::Format(ControlFormat::NEWEST))).unwrap();
         for (number, first) in [(0, 1), (1, 3)] {
             let (shard, replicas) = (ShardId(number), [NodeId(first)].into());
             cluster.announce(first, first, 100);

@@ -12,7 +12,6 @@ use crate::layout::{LayoutSettings, LayoutStep, MoveAim, replica_for_orphan};
 use crate::message::HandoverRequest;
 use crate::rules::SafetyRule;
 use crate::time::{Time, TimeSpan};
-use crate::topology::ControlFormat;
 
 /// The moves between zones that the settings allow.
 #[derive(Debug, Clone, Copy, Default)]
@@ -26,7 +25,6 @@ pub struct SpreadPolicy {
 }
 
 /// The settings by which a cluster uses its spare replicas.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy)]
 pub struct SparePolicy {
     /// `cluster-replicas-per-shard`, and the primary.
@@ -60,9 +58,9 @@ impl Controller {
     pub(super) fn decide_clocks(&mut self, now: Time, effects: &mut Vec<ControllerEffect>) {
         self.wrong_clocks =
             self.clocks.wrong(&self.topology, self.timing.node_timeout.max(TimeSpan::millis(2000)));
-        if self.wrong_clocks != self.topology.wrong_clocks && self.topology.format > ControlFormat::V1 {
+        if self.wrong_clocks != self.topology.wrong_clocks {
             let entry = TopologyEntry::Fact(Fact::WrongClocks(self.wrong_clocks.clone()));
-            self.once(now, ControllerEffect::Propose(entry), effects);
+            self.propose(now, entry, effects);
         }
     }
 
@@ -94,7 +92,7 @@ impl Controller {
             return;
         }
         let (topology, policy) = (self.topology.clone(), self.spare_settings());
-        let Some(plan) = self.agreed_plan(now) else {
+        let Some(plan) = self.agreed_plan(now, effects) else {
             return self.planned.next_look = now.plus(self.timing.heartbeat);
         };
         let (steps, copies) = if topology.shard_count() == 0
@@ -117,7 +115,7 @@ impl Controller {
         let are_handovers_put_off = policy.begins_shards && !self.policy.moves_primaries;
         let (node, shard, aim, is_handover) = match steps.first() {
             Some(&LayoutStep::Move { node, to, aim }) => (node, to, aim, false),
-            // In a drain the primary hands over by itself, as it does for a Raft leader of an earlier version.
+            // In a drain the primary hands over by itself.
             Some(&LayoutStep::HandOver { shard, to, aim }) if !plan.drains() && !are_handovers_put_off => {
                 (to, shard, aim, true)
             }

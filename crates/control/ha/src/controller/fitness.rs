@@ -15,20 +15,8 @@ impl Controller {
         let Some(seen) = self.seen.get(&node).filter(|seen| now.since(seen.heard) < self.timing.retry) else {
             return Verdict::Fit;
         };
-        let heartbeat = &seen.heartbeat;
-        let verdict = self.report_of(heartbeat.from).and_then(|report| report.verdict).unwrap_or({
-            // An earlier program sends no verdict. A node without a position is loading, which is no fault.
-            match heartbeat.writable || heartbeat.position.is_none() {
-                false => Verdict::DiskRefuses,
-                true if heartbeat.leading.is_none()
-                    && heartbeat.stalled_for >= self.timing.replica_timeout =>
-                {
-                    Verdict::Busy
-                }
-                true => Verdict::Fit,
-            }
-        });
-        // A node learns of its wrong clock from the Raft leader, and an earlier program does not act on that.
+        let verdict = seen.heartbeat.verdict.unwrap_or_default();
+        // A node learns of its wrong clock only after the Raft leader.
         let wrong_clocks = if self.in_office() { &self.wrong_clocks } else { &self.topology.wrong_clocks };
         if verdict == Verdict::Fit && wrong_clocks.contains(&node) { Verdict::ClockWrong } else { verdict }
     }

@@ -1,6 +1,6 @@
 //! The controller's decisions on the inputs of a cluster's plan, which it commits so that all nodes derive the same one.
 
-use super::Controller;
+use super::{Controller, ControllerEffect};
 use crate::deployment::DeploymentEntry;
 use crate::ids::NodeId;
 use crate::layout::{AgreedLayout, LayoutInputs, LayoutPlan};
@@ -16,11 +16,12 @@ pub(super) type SyncingSince = BTreeMap<NodeId, Time>;
 
 impl Controller {
     /// Returns the plan, or `None` while its inputs have yet to be committed.
-    pub(super) fn agreed_plan(&mut self, now: Time) -> Option<LayoutPlan> {
+    pub(super) fn agreed_plan(
+        &mut self,
+        now: Time,
+        effects: &mut Vec<ControllerEffect>,
+    ) -> Option<LayoutPlan> {
         let (topology, settings) = (self.topology.clone(), self.layout_settings());
-        if !self.facts.is_typed() {
-            return Some(LayoutPlan::new(&topology, settings, |node| !self.is_absent(now, node)));
-        }
         let former = self.facts.layout.clone().unwrap_or_default();
         let next = Arc::new(self.judge_inputs(now, &former)?);
         let plan = LayoutPlan::from(LayoutInputs::agreed(&topology, &next, settings));
@@ -33,7 +34,7 @@ impl Controller {
         if self.facts.layout.is_some() && has_same_owners && has_same_inputs {
             return Some(plan);
         }
-        self.propose_once(now, DeploymentEntry::Layout(next));
+        self.propose(now, DeploymentEntry::Layout(next), effects);
         None
     }
 
@@ -53,7 +54,7 @@ impl Controller {
             .filter(|node| self.is_absent(now, *node) || is_still_absent(node))
             .collect();
         let allowed =
-            Vec::from_iter(members.iter().filter_map(|node| self.reports.get(node)?.1.allowed_moves));
+            Vec::from_iter(members.iter().filter_map(|node| self.seen.get(node)?.heartbeat.allowed_moves));
         if self.facts.layout.is_none() && 2 * allowed.len() <= members.len() {
             return None;
         }

@@ -3,6 +3,7 @@
 
 use super::{Controller, ControllerEffect, LastHeartbeat};
 use crate::automatic::{AutomaticStep, GiveUpReason};
+use crate::deployment::DeploymentEntry;
 use crate::entry::{ShardChange, TopologyEntry};
 use crate::fact::Fact;
 use crate::ids::{Epoch, NodeId, Process, ShardId};
@@ -11,10 +12,8 @@ use crate::placement;
 use crate::rules::SafetyRule;
 use crate::stored_copy::{HeldData, PersistenceKind, StorageReport};
 use crate::time::Time;
-use crate::topology::{ControlFormat, Shard};
+use crate::topology::Shard;
 
-/// Multiple of `Timing::replace` for which a third node waits for the second, which may never get the data: ten minutes by default.
-const DEFER_MAX: u64 = 60;
 /// The copies that must be in sync when a member that still counts is forgotten for a new node, unless shards are meant to have fewer.
 const LEFT_MIN: usize = 2;
 
@@ -33,9 +32,9 @@ impl Controller {
             None => topology.caches.contains(node),
         };
         let caches = topology.members.keys().filter(is_cache);
-        if topology.format >= ControlFormat::V3 && !caches.clone().eq(&topology.caches) {
+        if !caches.clone().eq(&topology.caches) {
             let entry = TopologyEntry::Fact(Fact::Caches(caches.copied().collect()));
-            self.once(now, ControllerEffect::Propose(entry), effects);
+            self.propose(now, entry, effects);
         }
     }
 
@@ -45,30 +44,16 @@ impl Controller {
         let arrivals =
             placement::unplaced(&topology).filter_map(|node| Some((node, self.home_of(now, node, effects)?)));
         let arrivals = Vec::from_iter(arrivals);
-        // A replica leaves the in-sync set long before it counts as dead. Before format 3 it looks like one that is still copying.
+        // A replica leaves the in-sync set long before it counts as dead.
         let has_left = |node: NodeId| {
-            topology.format >= ControlFormat::V3
-                && !topology.uncounted.contains(&node)
+            !topology.uncounted.contains(&node)
                 && topology.shard_of(node).is_some_and(|(_, shard)| !shard.in_sync.contains_key(&node))
         };
         let is_live =
             |node: NodeId| self.silent_for(now, node) < self.timing.replica_timeout && !has_left(node);
-        let mut is_deferred = false;
         for (id, node) in layout::place(&topology, self.layout_settings(), &arrivals, is_live) {
-            let shard = &topology.shards[&id];
-            if topology.format < ControlFormat::V3
-                && topology.shard_count() == 1
-                && self.would_stop_writes(now, shard, node)
-            {
-                is_deferred = true;
-                if now.since(*self.deferring_since.get_or_insert(now)) < self.timing.replace.times(DEFER_MAX)
-                {
-                    continue;
-                }
-            }
-            self.change(now, id, shard, ShardChange::AddReplica(node), effects);
+            self.change(now, id, &topology.shards[&id], ShardChange::AddReplica(node), effects);
         }
-        self.deferring_since.take_if(|_| !is_deferred);
     }
 
     /// Returns the shard in which a new member belongs, if any: that of its data, or else that of the member which it replaces.
@@ -88,47 +73,14 @@ impl Controller {
         if !self.rules.hold(SafetyRule::NewNodesReplace) {
             return Some(placement::shard_at_address(&topology, node));
         }
-        if topology.format < ControlFormat::V3 {
-            // In another shard than the node that has its address now, it would pass for a copy and never be forgotten.
-            let address = &topology.members.get(&node)?.announcement.peers;
-            let is_replaced = topology.members.iter().any(|(new, member)| {
-                member.announcement.peers == *address
-                    && self.silent_for(now, *new) < self.silent_for(now, node)
-            });
-            return (!is_replaced).then(|| own.or_else(|| placement::shard_at_address(&topology, node)));
-        }
         if holds? == HeldData::Nothing {
             return Some(topology.replaced_by(node).find_map(|old| topology.shard_of(old)).map(|(id, _)| id));
         }
         if topology.replaced_by(node).next().is_none() {
             return Some(own);
         }
-        self.once(now, ControllerEffect::Propose(TopologyEntry::Fact(Fact::ReplacesNobody(node))), effects);
+        self.propose(now, TopologyEntry::Fact(Fact::ReplacesNobody(node)), effects);
         None
-    }
-
-    /// True if one more replica would raise the minimum of rule 7 before another, which copies the data now, can meet it. From format 3
-    /// on a replica raises it only when it is in sync.
-    fn would_stop_writes(&self, now: Time, shard: &Shard, node: NodeId) -> bool {
-        let mut grown = shard.clone();
-        grown.replicas.extend(self.proposed.iter().filter_map(|(effect, _)| match effect {
-            ControllerEffect::Propose(TopologyEntry::Change {
-                change: ShardChange::AddReplica(other),
-                ..
-            }) => Some(*other),
-            _ => None,
-        }));
-        let copies = |other: &NodeId| {
-            let hangs = |seen: &LastHeartbeat| seen.heartbeat.stalled_for >= self.timing.replica_timeout;
-            !self.seen.get(other).is_some_and(hangs)
-                && !shard.in_sync.contains_key(other)
-                && self.silent_for(now, *other) < self.timing.replica_timeout
-        };
-        grown.replicas.insert(node)
-            && self.is_heard(now, shard.primary)
-            && grown.replicas.iter().filter(|other| **other != node).any(copies)
-            && self.topology.has_enough_copies(shard)
-            && !self.topology.has_enough_copies(&grown)
     }
 
     /// Removes members that a new node has replaced, or that were silent for `ha-forget-timeout`. Silence alone removes no member of
@@ -166,8 +118,6 @@ impl Controller {
                 let Some(reason) = self.reason_to_give_up(now, shard, node, new) else { return };
                 AutomaticStep::GiveUp(mandate, process, reason)
             }
-            // Both nodes count for rule 7 in these formats, so writes may be waiting for this.
-            _ if topology.format < ControlFormat::V3 => return self.forget(now, node, false, effects),
             // The number of copies must not drop in between.
             Some(shard) if shard.replicas.contains(&new) && topology.uncounted.contains(&new) => return,
             _ => AutomaticStep::Forget(mandate, process),
@@ -182,16 +132,10 @@ impl Controller {
         let (topology, storage) = (&self.topology, self.storage_of(new));
         let has_data =
             |node| self.seen[&node].heartbeat.position.is_some_and(|position| position.epoch > Epoch(0));
-        // Before format 3 only this shows that it is new, and only its own settings tell of the old one's.
-        let is_early = topology.format < ControlFormat::V3;
-        let is_cache = is_early && storage.is_some_and(|one| one.persistence == PersistenceKind::Off);
-        // The new node of a cache may have taken the member's place in the in-sync set just before all restarted.
-        let has_taken_over = is_cache && !topology.counts_as_copy(node);
-        let may_be_old = has_data(new) || (topology.counts_as_copy(new) && !has_taken_over);
-        if !self.awaited(now, shard).contains(&node) || (is_early && may_be_old) {
+        if !self.awaited(now, shard).contains(&node) {
             return None;
         }
-        if topology.caches.contains(&node) || is_cache {
+        if topology.caches.contains(&node) {
             return Some(GiveUpReason::NothingStored);
         }
         if storage.is_some_and(|storage| storage.is_ephemeral) {
@@ -199,14 +143,13 @@ impl Controller {
         }
         let is_empty = topology.shard_of(node).is_some_and(|(id, _)| !topology.has_slots(id));
         // A shard that an operator has made may have keys and no slots.
-        if is_empty && !is_early && topology.shard_count() > 1 {
+        if is_empty && topology.shard_count() > 1 {
             return Some(GiveUpReason::NoSlots);
         }
         // A snapshot may lack any number of writes. Nodes that restart together get the time to return in any order.
         let has_stored = |other: &NodeId| {
-            let appends = self
-                .storage_of(*other)
-                .map_or(is_early, |one| one.persistence == PersistenceKind::AppendOnly);
+            let appends =
+                self.storage_of(*other).is_some_and(|one| one.persistence == PersistenceKind::AppendOnly);
             self.is_heard(now, self.process_of(*other)) && has_data(*other) && appends
         };
         let survivor = shard.in_sync.keys().copied().find(has_stored);
@@ -216,7 +159,7 @@ impl Controller {
     /// True if this node is removed, or about to be. If it removed the silent ones too, no member might be left.
     fn is_being_forgotten(&self) -> bool {
         let me = self.me.node;
-        let names_me = |effect: &ControllerEffect| matches!(effect, ControllerEffect::Propose(TopologyEntry::Forget { process, .. }) if process.node == me);
+        let names_me = |effect: &ControllerEffect| matches!(effect, ControllerEffect::Propose(DeploymentEntry::Topology(TopologyEntry::Forget { process, .. })) if process.node == me);
         self.topology.forgotten.contains(&me) || self.proposed.iter().any(|(effect, _)| names_me(effect))
     }
 
@@ -227,10 +170,6 @@ impl Controller {
         if topology.is_large() && silent_for < self.timing.reachable {
             return None;
         }
-        // These formats do not record a replacement, and the new node may have gone to another shard since.
-        let is_abandoned = topology.format < ControlFormat::V3
-            && silent_for > self.timing.replace
-            && !topology.counts_as_copy(node);
         let replaces = |&(&other, seen): &(&NodeId, &LastHeartbeat)| {
             let is_live = now.since(seen.heard) < self.timing.reachable.min(silent_for);
             let has_address =
@@ -241,7 +180,6 @@ impl Controller {
                     || topology.shard_of(other).is_some()
                     || topology.is_witness(other))
                 && (topology.replaced_by(other).any(|old| old == node)
-                    || is_abandoned
                     || !self.rules.hold(SafetyRule::NewNodesReplace))
         };
         self.seen.iter().find(replaces).map(|(other, _)| *other)
@@ -257,6 +195,6 @@ impl Controller {
         let Some(member) = self.topology.members.get(&node) else { return };
         let process = Process { node, incarnation: member.incarnation };
         let entry = TopologyEntry::Forget { mandate: self.topology.mandate, process, spares_copies };
-        self.once(now, ControllerEffect::Propose(entry), effects);
+        self.propose(now, entry, effects);
     }
 }

@@ -19,16 +19,13 @@ use crate::clocks::NodeClocks;
 use crate::deployment::{DeploymentEntry, DeploymentFacts};
 use crate::entry::TopologyEntry;
 use crate::event::HaEvent;
-use crate::fact::Fact;
 use crate::ids::{Epoch, Incarnation, NodeId, Process, ShardId};
 use crate::lease;
 use crate::membership;
 use crate::message::{HandoverRequest, Heartbeat, Lease};
-use crate::report::NodeReport;
 use crate::rules::{SafetyRule, SafetyRules};
 use crate::stored_copy::StoredCopy;
 use crate::time::{Time, TimeSpan, Timing};
-use crate::topology::ControlFormat;
 use crate::topology::FANOUT;
 use crate::topology::{MandateHolder, Shard, Topology};
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,7 +37,7 @@ pub enum ControllerInput {
     /// By the driver, at least every half of a heartbeat.
     Tick,
     /// By the driver, after each applied entry that changed something, in order; and at start, what the disk says.
-    Topology(Arc<Topology>),
+    Facts(Arc<DeploymentFacts>),
     /// By an agent, this node's included.
     Heartbeat(Box<Heartbeat>),
     /// By a restarted node: the facts in its folder.
@@ -59,38 +56,8 @@ pub enum ControllerInput {
     },
     /// From Raft: the current voters.
     Voters(BTreeSet<NodeId>),
-    /// By an operator, through whichever node.
-    Request(ControllerRequest),
-}
-
-/// An operator's request to the controller: a planned failover, removal of a node, or a change of a setting or an ACL user.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ControllerRequest {
-    /// A planned failover, as by `FAILOVER`.
-    Failover {
-        /// The shard that fails over.
-        shard: ShardId,
-        /// The successor; `None` for the first replica that catches up.
-        to: Option<NodeId>,
-    },
-    /// The switch to a format that all nodes accept.
-    Format(ControlFormat),
-    /// `CLUSTER FORGET`.
+    /// By an operator, through whichever node: `CLUSTER FORGET`.
     Forget(NodeId),
-    /// A deployment-wide setting.
-    Set {
-        /// Its name.
-        name: String,
-        /// Its value; nothing: the default.
-        value: Option<String>,
-    },
-    /// An ACL user.
-    User {
-        /// Its name.
-        name: String,
-        /// Its rules; nothing: removed.
-        rules: Option<String>,
-    },
 }
 
 /// An action that the controller requests: propose an entry, grant a lease, ask for a handover, change the voters or
@@ -98,7 +65,7 @@ pub enum ControllerRequest {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ControllerEffect {
     /// To Raft: append this, if this node still leads.
-    Propose(TopologyEntry),
+    Propose(DeploymentEntry),
     /// To an agent.
     Lease(Lease),
     /// To an agent.
@@ -146,13 +113,11 @@ pub struct Controller {
     rules: SafetyRules,
     topology: Arc<Topology>,
     /// The facts that `topology` is a part of.
-    pub(crate) facts: Arc<DeploymentFacts>,
+    facts: Arc<DeploymentFacts>,
     voters: BTreeSet<NodeId>,
     leadership: Option<LeaderState>,
     tenure: u64,
     seen: BTreeMap<NodeId, LastHeartbeat>,
-    /// The last report of each node, with the incarnation and the number of its heartbeat.
-    reports: BTreeMap<NodeId, ((Incarnation, u64), NodeReport)>,
     /// The primaries whose lease has waited for the start of their epoch, before the last entry.
     awaiting_lease: Vec<NodeId>,
     /// Time of the last heartbeat of each removed member. Such nodes vote until they are replaced.
@@ -172,13 +137,8 @@ pub struct Controller {
     settling: BTreeMap<ShardId, (Epoch, Time)>,
     /// Time since which a replica has had a better verdict than the primary of an epoch.
     outranked: BTreeMap<ShardId, (Epoch, Time)>,
-    /// Time since which a new member waits for its place, so that writes go on.
-    deferring_since: Option<Time>,
     /// Recent proposals and their times.
     proposed: Vec<(ControllerEffect, Time)>,
-    /// The same for the entries that are no `ControllerEffect`, and those of them that the node has yet to take.
-    proposed_entries: Vec<(DeploymentEntry, Time)>,
-    pub(crate) proposals: Vec<DeploymentEntry>,
     pub(crate) clocks: NodeClocks,
     /// This controller's verdict on the clocks, which the topology gets a moment later.
     wrong_clocks: BTreeSet<NodeId>,
@@ -213,7 +173,6 @@ impl Controller {
             leadership: None,
             tenure: 0,
             seen: BTreeMap::new(),
-            reports: BTreeMap::new(),
             awaiting_lease: Vec::new(),
             leaving: BTreeMap::new(),
             stored: BTreeMap::new(),
@@ -224,10 +183,7 @@ impl Controller {
             moving: BTreeMap::new(),
             settling: BTreeMap::new(),
             outranked: BTreeMap::new(),
-            deferring_since: None,
             proposed: Vec::new(),
-            proposed_entries: Vec::new(),
-            proposals: Vec::new(),
             clocks: NodeClocks::default(),
             wrong_clocks: BTreeSet::new(),
             policy: SpreadPolicy::default(),
@@ -256,23 +212,19 @@ impl Controller {
         self.leadership.is_some() && has_mandate
     }
 
+    pub(crate) fn voters(&self) -> &BTreeSet<NodeId> {
+        &self.voters
+    }
+
     /// Returns the time since the node was last heard.
     #[must_use]
     pub fn silent_for(&self, now: Time, node: NodeId) -> TimeSpan {
         now.since(self.seen.get(&node).map_or(self.began, |seen| seen.at))
     }
 
-    /// Returns the latest format that all members accept. A silent one may come back with an older program.
-    pub(crate) fn common_format(&self, now: Time) -> Option<ControlFormat> {
-        self.recent_heartbeats(now).map(|heartbeat| Some(heartbeat?.max_format)).min()?
-    }
-
-    /// Returns the last heartbeat of each member, or `None` for one that is silent.
-    fn recent_heartbeats(&self, now: Time) -> impl Iterator<Item = Option<&Heartbeat>> {
-        self.topology.members.keys().map(move |node| {
-            let seen = self.seen.get(node).filter(|seen| now.since(seen.heard) < self.timing.reachable)?;
-            self.topology.is_current(seen.heartbeat.from).then_some(&*seen.heartbeat)
-        })
+    /// Returns the last heartbeat of this process, if one was heard.
+    pub(crate) fn heartbeat_of(&self, process: Process) -> Option<&Heartbeat> {
+        Some(&*self.seen.get(&process.node)?.heartbeat).filter(|heartbeat| heartbeat.from == process)
     }
 
     /// Processes one input and appends the resulting actions to `effects`.
@@ -290,9 +242,9 @@ impl Controller {
         };
         match input {
             ControllerInput::Tick => {}
-            ControllerInput::Topology(topology) => {
+            ControllerInput::Facts(facts) => {
                 self.delay_spreading(now);
-                self.on_topology(topology);
+                self.on_facts(facts);
             }
             ControllerInput::Stored(from, stored) => {
                 return drop(self.stored.insert(from.node, (from.incarnation, stored)));
@@ -312,7 +264,8 @@ impl Controller {
                 }
                 self.voters = voters;
             }
-            ControllerInput::Request(request) => self.on_request(now, request, effects),
+            ControllerInput::Forget(node) if self.in_office() => self.forget(now, node, false, effects),
+            ControllerInput::Forget(_) => {}
         }
         if !self.in_office() {
             self.watch_primaries(now);
@@ -374,13 +327,12 @@ impl Controller {
         self.moving.clear();
         self.syncing.clear();
         self.proposed.clear();
-        self.proposed_entries.clear();
         self.propose_mandate(now, effects);
     }
 
     fn propose_mandate(&mut self, now: Time, effects: &mut Vec<ControllerEffect>) {
         let holder = MandateHolder { process: self.me, tenure: self.tenure };
-        self.once(now, ControllerEffect::Propose(TopologyEntry::Mandate { holder }), effects);
+        self.propose(now, TopologyEntry::Mandate { holder }, effects);
     }
 
     fn renew_mandate(&mut self, now: Time, effects: &mut Vec<ControllerEffect>) {
@@ -389,14 +341,16 @@ impl Controller {
         }
     }
 
-    fn on_topology(&mut self, topology: Arc<Topology>) {
-        self.topology = topology;
+    fn on_facts(&mut self, facts: Arc<DeploymentFacts>) {
+        let waited =
+            facts.topology.shards.iter().filter(|(id, shard)| self.facts.awaits_start(**id, shard.epoch));
+        self.awaiting_lease = waited.map(|(_, shard)| shard.primary.node).collect();
+        (self.topology, self.facts) = (Arc::clone(&facts.topology), facts);
         self.note_local_acks();
         let topology = &self.topology;
         let epoch_of = |shard: &ShardId| topology.shards.get(shard).map(|shard| shard.epoch);
         self.moving.retain(|shard, (epoch, _)| epoch_of(shard) == Some(*epoch));
         self.seen.retain(|node, _| !topology.forgotten.contains(node));
-        self.reports.retain(|node, _| !topology.forgotten.contains(node));
         self.stored.retain(|node, _| topology.counts_as_copy(*node));
     }
 
@@ -441,7 +395,7 @@ impl Controller {
             return;
         }
         if self.facts.awaits_start(leading.shard, leading.epoch) {
-            return self.propose_start(now, leading.shard);
+            return self.propose_start(now, leading.shard, effects);
         }
         let Some((left, end)) = lease::grant(now, leadership.quorum_sent, &self.timing) else { return };
         let lease = Lease {
@@ -521,7 +475,7 @@ impl Controller {
             }
         }
         for entry in entries {
-            self.once(now, ControllerEffect::Propose(entry), effects);
+            self.propose(now, entry, effects);
         }
     }
 
@@ -563,29 +517,6 @@ impl Controller {
         }
     }
 
-    fn on_request(&mut self, now: Time, request: ControllerRequest, effects: &mut Vec<ControllerEffect>) {
-        if !self.in_office() {
-            return;
-        }
-        match request {
-            ControllerRequest::Failover { shard, to } => {
-                let Some(shard) = self.topology.shards.get(&shard) else { return };
-                let order = HandoverRequest { primary: shard.primary, epoch: shard.epoch, to };
-                effects.push(ControllerEffect::HandOver(order));
-            }
-            ControllerRequest::Format(format) => {
-                self.once(now, ControllerEffect::Propose(TopologyEntry::Fact(Fact::Format(format))), effects);
-            }
-            ControllerRequest::Forget(node) => self.forget(now, node, false, effects),
-            ControllerRequest::Set { name, value } => {
-                effects.push(ControllerEffect::Propose(TopologyEntry::Set { name, value }))
-            }
-            ControllerRequest::User { name, rules } => {
-                effects.push(ControllerEffect::Propose(TopologyEntry::User { name, rules }))
-            }
-        }
-    }
-
     /// Returns the latest process of a member.
     fn process_of(&self, node: NodeId) -> Process {
         Process { node, incarnation: self.topology.members[&node].incarnation }
@@ -600,16 +531,17 @@ impl Controller {
         effects: &mut Vec<ControllerEffect>,
     ) -> bool {
         let entry = self.topology.entry_for(step, copies, self.rules);
-        entry.is_ok_and(|entry| self.once(now, ControllerEffect::Propose(entry), effects))
+        entry.is_ok_and(|entry| self.propose(now, entry, effects))
     }
 
-    /// Proposes an entry, unless it was proposed lately and may still be under way.
-    fn propose_once(&mut self, now: Time, entry: DeploymentEntry) {
-        self.proposed_entries.retain(|(_, at)| now.since(*at) < self.timing.retry);
-        if self.proposed_entries.iter().all(|(other, _)| *other != entry) {
-            self.proposed_entries.push((entry.clone(), now));
-            self.proposals.push(entry);
-        }
+    /// Proposes an entry, unless it was proposed lately and may still be under way. Returns true if it did.
+    fn propose(
+        &mut self,
+        now: Time,
+        entry: impl Into<DeploymentEntry>,
+        effects: &mut Vec<ControllerEffect>,
+    ) -> bool {
+        self.once(now, ControllerEffect::Propose(entry.into()), effects)
     }
 
     /// Emits the effect unless it was emitted lately and may still be under way; says whether it did.

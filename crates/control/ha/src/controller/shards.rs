@@ -61,7 +61,7 @@ impl Controller {
     ) -> bool {
         let entry =
             TopologyEntry::Change { mandate: self.topology.mandate, shard: id, epoch: shard.epoch, change };
-        self.once(now, ControllerEffect::Propose(entry), effects)
+        self.propose(now, entry, effects)
     }
 
     /// Returns the last report of the shard's primary, if it is for the current epoch.
@@ -381,7 +381,7 @@ impl Controller {
         let shards = self.shards.min(self.shards_max);
         if shards != 1 {
             let (name, value) = (SHARDS.into(), Some(shards.to_string()));
-            self.once(now, ControllerEffect::Propose(TopologyEntry::Set { name, value }), effects);
+            self.propose(now, TopologyEntry::Set { name, value }, effects);
             return;
         }
         self.create_only_shard(now, effects);
@@ -407,7 +407,7 @@ impl Controller {
                 replicas: [primary.node].into(),
                 slots: Vec::new(),
             };
-            self.once(now, ControllerEffect::Propose(entry), effects);
+            self.propose(now, entry, effects);
         }
     }
 
@@ -439,7 +439,7 @@ impl Controller {
                 replicas: [node].into(),
                 slots: vec![placement::slots(shard, count)],
             };
-            self.once(now, ControllerEffect::Propose(entry), effects);
+            self.propose(now, entry, effects);
         }
     }
 
@@ -471,7 +471,7 @@ impl Controller {
             replicas,
             slots: vec![placement::slots(ONLY_SHARD, 1)],
         };
-        self.once(now, ControllerEffect::Propose(entry), effects);
+        self.propose(now, entry, effects);
     }
 
     /// Emits an event, at most once per retry interval.

@@ -3,6 +3,7 @@
 use super::*;
 use crate::entry::ShardChange;
 use crate::event::FailoverCause;
+use crate::fitness::Verdict;
 use crate::ids::{Incarnation, SetVersion, ShardPosition};
 use crate::message::{PrimaryReport, PromotionRequest};
 use crate::topology::{Announcement, ONLY_SHARD};
@@ -19,6 +20,8 @@ fn announcement(node: u64) -> Announcement {
 /// Node 1's controller. Everything it proposes is applied at once.
 struct ControllerFixture {
     controller: Controller,
+    facts: DeploymentFacts,
+    /// A copy of their topology.
     topology: Topology,
     now: Time,
     seq: u64,
@@ -31,6 +34,7 @@ struct ControllerFixture {
     empty: Vec<u64>,
     stalled: Option<u64>,
     unwritable: Vec<u64>,
+    verdicts: BTreeMap<u64, Verdict>,
     surrender: Option<PromotionRequest>,
     lagging: Vec<(Process, TimeSpan)>,
     proposals: Vec<TopologyEntry>,
@@ -46,6 +50,7 @@ impl ControllerFixture {
         let controller = Controller::new(process(1, 1), (3, 1), timing, SafetyRules::default(), now);
         let mut fixture = ControllerFixture {
             controller,
+            facts: DeploymentFacts::default(),
             topology: Topology::default(),
             now,
             seq: 0,
@@ -56,12 +61,14 @@ impl ControllerFixture {
             empty: Vec::new(),
             stalled: None,
             unwritable: Vec::new(),
+            verdicts: BTreeMap::new(),
             surrender: None,
             lagging: Vec::new(),
             proposals: Vec::new(),
             leases: Vec::new(),
             orders: Vec::new(),
         };
+        fixture.commit(&DeploymentEntry::SWITCH);
         fixture.step(ControllerInput::Voters((1..=3).map(NodeId).collect()));
         fixture.step(ControllerInput::Elected { by_transfer: false });
         fixture.pass(300);
@@ -80,8 +87,14 @@ impl ControllerFixture {
     }
 
     fn apply(&mut self, entry: &TopologyEntry) {
-        if self.topology.apply(entry, SafetyRules::default()).is_ok() {
-            self.step(ControllerInput::Topology(Arc::new(self.topology.clone())));
+        self.commit(&entry.clone().into());
+    }
+
+    fn commit(&mut self, entry: &DeploymentEntry) {
+        self.facts.topology = Arc::new(self.topology.clone());
+        if self.facts.apply(entry, SafetyRules::default()).is_ok() {
+            self.topology = Topology::clone(&self.facts.topology);
+            self.step(ControllerInput::Facts(Arc::new(self.facts.clone())));
         }
     }
 
@@ -91,8 +104,10 @@ impl ControllerFixture {
         for effect in effects {
             match effect {
                 ControllerEffect::Propose(entry) => {
-                    self.proposals.push(entry.clone());
-                    self.apply(&entry);
+                    if let DeploymentEntry::Topology(entry) = &entry {
+                        self.proposals.push(entry.clone());
+                    }
+                    self.commit(&entry);
                 }
                 ControllerEffect::Lease(lease) => self.leases.push(lease),
                 ControllerEffect::HandOver(order) => self.orders.push(order),
@@ -128,25 +143,18 @@ impl ControllerFixture {
         });
         let stalled = self.stalled == Some(node);
         let position = ShardPosition { epoch: Epoch(1), offset: self.offsets[node as usize] };
+        let (priority, writable) =
+            (if self.readers.contains(&node) { 0 } else { 100 }, !self.unwritable.contains(&node));
         Heartbeat {
-            max_format: crate::ControlFormat::V1,
-            unix_ms: None,
-            lost: None,
-            storage: None,
-            contacts: Default::default(),
-            snapshot_turn: 0,
-            slow: Vec::new(),
-            from,
             seq: self.seq,
             sent: self.now,
-            announcement: Announcement {
-                priority: if self.readers.contains(&node) { 0 } else { 100 },
-                ..announcement(node)
-            },
             position: (!self.empty.contains(&node)).then_some(position),
             stalled_for: if stalled { TimeSpan::millis(60_000) } else { TimeSpan(0) },
-            writable: !self.unwritable.contains(&node),
+            writable,
+            epoch_start: leading.as_ref().map(|leading| (leading.epoch, position)),
             leading,
+            verdict: self.verdicts.get(&node).copied().or((!writable).then_some(Verdict::DiskRefuses)),
+            ..Heartbeat::new(from, Announcement { priority, ..announcement(node) })
         }
     }
 
@@ -285,7 +293,7 @@ fn after_a_full_stop_the_fullest_copy_is_waited_for() {
         } else {
             fixture.pass(60_000);
             assert_eq!(fixture.shard().epoch, Epoch(1), "silence says nothing about its disk");
-            fixture.step(ControllerInput::Request(ControllerRequest::Forget(NodeId(3))));
+            fixture.step(ControllerInput::Forget(NodeId(3)));
             fixture.pass(100);
             assert_eq!(fixture.shard().cause, FailoverCause::AllRestarted);
         }
@@ -457,8 +465,7 @@ fn a_primary_whose_disk_is_full_is_asked_to_hand_over_to_one_that_can_write() {
 #[test]
 fn a_handover_names_the_disk_although_no_write_of_a_client_has_failed_yet() {
     let mut fixture = ControllerFixture::new();
-    let report = NodeReport { verdict: Some(crate::fitness::Verdict::DiskRefuses), ..NodeReport::default() };
-    fixture.controller.reports.insert(NodeId(1), ((Incarnation(1), 0), report));
+    fixture.verdicts.insert(1, Verdict::DiskRefuses);
     fixture.pass(100);
     fixture.surrender = Some(PromotionRequest { to: process(3, 1), leaving: false });
     fixture.pass(50);
@@ -496,10 +503,7 @@ fn a_sick_primary_hands_over_only_if_that_can_be_agreed_and_does_no_harm() {
         let mut fixture = ControllerFixture::new();
         assert_eq!(fixture.shard().primary.node, NodeId(1));
         fixture.quiet.extend(down);
-        for (node, verdict) in (1..).zip(verdicts) {
-            let report = NodeReport { verdict: Some(verdict), ..NodeReport::default() };
-            fixture.controller.reports.insert(NodeId(node), ((Incarnation(1), 0), report));
-        }
+        fixture.verdicts = (1..).zip(verdicts).collect();
         fixture.pass(2800);
         assert_eq!(
             fixture.orders.first().and_then(|order| order.to),

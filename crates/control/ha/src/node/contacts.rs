@@ -7,7 +7,6 @@ use crate::rules::SafetyRule;
 use crate::time::Time;
 use std::collections::{BTreeMap, BTreeSet};
 
-#[doc(hidden)]
 impl HaNode {
     /// Returns the verdicts that have a fault.
     #[must_use]

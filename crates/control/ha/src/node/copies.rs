@@ -32,14 +32,12 @@ pub(super) struct DataGuard {
 
 impl HaNode {
     /// Sets this node's persistence, and whether its orchestrator says that the disk of a node ends with that node.
-    #[doc(hidden)]
     pub fn set_storage(&mut self, persistence: PersistenceKind, is_ephemeral: bool) {
         self.storage = Some(StorageReport { persistence, is_ephemeral, holds: None });
     }
 
     /// Passes the places of the shard's other running nodes in the queue for automatic snapshots to `exchange`, each with true if that
     /// node wins a tie. Its result is this node's place.
-    #[doc(hidden)]
     pub fn exchange_snapshot_turns(&mut self, exchange: impl FnOnce(Vec<(u64, bool)>) -> u64) {
         let own = self.me().node;
         let is_up = |node: &&NodeId| {
@@ -65,7 +63,6 @@ impl HaNode {
     }
 
     /// True if this node is a replica that has yet to get its shard's data, or those of its new slots, so that it must not answer reads.
-    #[doc(hidden)]
     #[must_use]
     pub fn awaits_first_sync(&self) -> bool {
         let has_none = self.is_of_other_shard(self.held)

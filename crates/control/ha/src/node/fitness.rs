@@ -48,8 +48,9 @@ impl HaNode {
             has_wrong_clock: self.topology.wrong_clocks.contains(&me),
             stalled_for: if self.agent.leads().is_some() { TimeSpan(0) } else { self.status.stalled_for },
         };
+        let former = self.verdict();
         self.judge.review(now, &evidence, &self.timing);
-        if self.report.verdict.replace(self.verdict()).unwrap_or_default() != self.verdict() {
+        if self.verdict() != former {
             self.agent.hurry_heartbeat();
         }
         if let Some(shard) = self.led_shard() {

@@ -2,11 +2,10 @@
 
 use super::{HaNode, Heard, NodeEffect, NodeInput};
 use crate::controller;
-use crate::ids::{NodeId, Process};
+use crate::ids::{Epoch, NodeId, Process, ShardPosition};
 use crate::message::{ControlMessage, Heartbeat};
 use crate::stored_copy::StorageReport;
 use crate::time::{Time, TimeSpan};
-use crate::topology::ControlFormat;
 use crate::topology::FANOUT;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -60,19 +59,25 @@ impl HaNode {
         }
     }
 
-    /// Sets the latest format to which this node lets the deployment switch (`ha-control-format`).
-    pub fn set_max_format(&mut self, format: ControlFormat) {
-        self.max_format = format.min(ControlFormat::NEWEST);
+    /// Sets the number of databases that this node's heartbeats report to have keys.
+    pub fn set_used_databases(&mut self, count: Option<usize>) {
+        self.used_databases = count;
     }
 
-    /// Returns a later format than the present one, if every node that gets the Raft log accepts it.
+    /// Takes the start of the last epoch that this node has led.
+    pub(super) fn note_epoch_start(&mut self, start: Option<(Epoch, ShardPosition)>) {
+        let own = self.topology.shard_of(self.me().node);
+        let is_awaited = own.is_some_and(|(id, shard)| self.facts.awaits_start(id, shard.epoch));
+        // Clients wait for the lease, and the lease waits for this heartbeat.
+        if std::mem::replace(&mut self.epoch_start, start) != start && is_awaited {
+            self.agent.hurry_heartbeat();
+        }
+    }
+
+    /// Returns the last heartbeat of this process, if one was heard.
     #[must_use]
-    pub(super) fn next_format(&self, now: Time) -> Option<ControlFormat> {
-        let mut group = self.standing.voters.iter().chain(&self.standing.learners);
-        // The founders of a new deployment are all there once it has a shard.
-        let knows_all =
-            !self.topology.shards.is_empty() && group.all(|node| self.topology.members.contains_key(node));
-        self.controller.common_format(now).filter(|format| knows_all && *format > self.topology.format)
+    pub fn heartbeat_of(&self, process: Process) -> Option<&Heartbeat> {
+        self.controller.heartbeat_of(process)
     }
 
     /// True if the Raft leader has just reported that it hears no majority, and this node has heard none for `limit`.
@@ -120,7 +125,10 @@ impl HaNode {
         if self.discovery.stays_out {
             return;
         }
-        (heartbeat.max_format, heartbeat.lost) = (self.max_format, self.lost);
+        (heartbeat.epoch_start, heartbeat.memory_limit) = (self.epoch_start, self.memory_limit);
+        (heartbeat.used_databases, heartbeat.lost) = (self.used_databases, self.lost);
+        heartbeat.verdict = Some(self.verdict());
+        heartbeat.allowed_moves = Some(self.controller.allowed_moves());
         heartbeat.storage = self.storage.map(|storage| StorageReport { holds: self.held_data(), ..storage });
         heartbeat.snapshot_turn = self.snapshot_turns.get(&self.me().node).copied().unwrap_or(0);
         heartbeat.contacts.clone_from(&self.contacts.report);
@@ -141,7 +149,6 @@ impl HaNode {
         if (self.controller.in_office() || lacks_majority) && !told.is_empty() {
             effects.push(NodeEffect::Send(told, ControlMessage::Silent(self.silent(now))));
         }
-        self.controller.note_report(&heartbeat, self.report.clone());
         self.on_heartbeat(now, heartbeat);
     }
 
@@ -149,7 +156,7 @@ impl HaNode {
     /// of silent ones.
     pub(super) fn listeners(&self) -> (Vec<NodeId>, Vec<NodeId>) {
         let (me, voters) = (self.me().node, &self.standing.voters);
-        if self.reports_to_leader_only() {
+        if self.exceeds_fanout() {
             let shard = self.topology.shard_of(me).into_iter().flat_map(|(_, shard)| &shard.replicas);
             let direct =
                 BTreeSet::from_iter(shard.chain(&self.standing.leader).chain(self.roll_calls.keys()));
@@ -181,15 +188,10 @@ impl HaNode {
             > FANOUT
     }
 
-    /// True if the other voters get no heartbeats. Those of ac13d391 need them once there are shards.
-    fn reports_to_leader_only(&self) -> bool {
-        self.exceeds_fanout() && (self.topology.format > ControlFormat::V1 || self.topology.shards.is_empty())
-    }
-
     /// True if all members send their heartbeats to this node, whether it leads or not.
     pub(super) fn hears_all(&self) -> bool {
         !self.topology.is_large()
-            || (self.standing.voters.contains(&self.me().node) && !self.reports_to_leader_only())
+            || (self.standing.voters.contains(&self.me().node) && !self.exceeds_fanout())
     }
 
     /// Asks all members for their heartbeats, for long enough to go on without a lost majority.

@@ -5,9 +5,9 @@ mod backlog;
 mod contacts;
 mod copies;
 mod discovery;
-mod exchange;
 mod fitness;
 mod liveness;
+mod office;
 mod plans;
 mod quorum_recovery;
 mod serving;
@@ -16,7 +16,6 @@ mod slow;
 mod tests;
 mod votes;
 
-pub use exchange::{HaInput, NodeOutbox};
 pub use plans::{FailoverCheck, OperatorRequest};
 
 use crate::agent::{self, Agent, WriteAdmission};
@@ -24,22 +23,21 @@ use crate::bootstrap::{BootstrapAttempt, BootstrapDecision, Hello};
 use crate::commit::{CommitProgress, CommitRule};
 use crate::contact::Contacts;
 use crate::controller::{self, Controller};
-use crate::entry::TopologyEntry;
+use crate::deployment::{DeploymentEntry, DeploymentFacts};
 use crate::event::HaEvent;
 use crate::fitness::{FitnessJudge, HealthSigns};
 use crate::group::{GroupChanges, GroupStep, Standing};
 use crate::ids::{Epoch, Incarnation, NodeId, Process, ShardId, ShardPosition};
 use crate::message::ControlMessage;
 use crate::quorum_loss::Survivors;
-use crate::report::NodeReport;
 use crate::rules::SafetyRules;
 use crate::stored_copy::{DataWriter, LostCopy, StorageReport, StoredCopy};
 use crate::time::{Latency, Time, TimeSpan, Timing};
-use crate::topology::ControlFormat;
 use crate::topology::{Announcement, Topology};
 use backlog::BacklogNeeds;
 use copies::{DataGuard, MissingCopies};
 use discovery::Discovery;
+use office::OfficeGate;
 use plans::{PlannedFailover, WriteDrain};
 use quorum_recovery::QuorumRecovery;
 use serving::{PrimaryEpoch, ServingState};
@@ -52,8 +50,8 @@ use std::sync::Arc;
 pub enum NodeInput {
     /// At least every half of a heartbeat, unless [`HaNode::is_idle`].
     Tick(LocalStatus),
-    /// The topology after a Raft entry or snapshot was applied.
-    Applied(Arc<Topology>),
+    /// The agreed facts after a Raft entry or snapshot was applied.
+    Applied(Arc<DeploymentFacts>),
     /// This node's place in the Raft group has changed.
     Standing(Standing),
     /// A message from another node.
@@ -123,6 +121,10 @@ pub struct DataReport {
     pub receiving: Vec<(Process, Epoch)>,
     /// Replicas that hold the others up.
     pub slow: Vec<Process>,
+    /// The last epoch in which this node has taken over as primary, and its position at that moment.
+    pub epoch_start: Option<(Epoch, ShardPosition)>,
+    /// The memory limit that holds on this node since then, in bytes; 0 if it has none.
+    pub memory_limit: Option<u64>,
 }
 
 /// An instruction to the data plane, such as to lead, follow or discard the data.
@@ -177,7 +179,9 @@ pub enum NodeEffect {
     /// Send the hello to these addresses, once the promise is persisted.
     SendHello(Vec<String>, Hello, Option<(u64, Option<BootstrapAttempt>)>),
     /// To Raft: append this, if this node leads the group.
-    Propose(TopologyEntry),
+    Propose(DeploymentEntry),
+    /// To the Raft leader, whichever node that is: append [`DeploymentEntry::SWITCH`].
+    SwitchFormat,
     /// To Raft: one step of a change of the group.
     ChangeMembership(GroupStep),
     /// To Raft: another is to lead the group.
@@ -277,13 +281,16 @@ pub struct HaNode {
     topology: Arc<Topology>,
     standing: Standing,
     status: LocalStatus,
-    /// The further facts that this node tells of itself.
-    report: NodeReport,
+    facts: Arc<DeploymentFacts>,
+    office: OfficeGate,
+    /// The values for the fields of a heartbeat that have these names.
+    epoch_start: Option<(Epoch, ShardPosition)>,
+    memory_limit: Option<u64>,
+    used_databases: Option<usize>,
     signs: HealthSigns,
     judge: FitnessJudge,
     /// Time since which this Raft leader has been unfit, and a better voter has been there.
     outranked_since: Option<Time>,
-    outbox: NodeOutbox,
     heard: BTreeMap<NodeId, Heard>,
     contacts: Contacts,
     /// Time of the Raft leader's last list of silent members.
@@ -320,7 +327,6 @@ pub struct HaNode {
     /// all nodes hear all others, however many they are.
     leaderless_since: Option<Time>,
     is_headless: bool,
-    max_format: ControlFormat,
     /// The time of day at the origin of the lease clock, Unix ms.
     clock_origin: Option<i64>,
     /// The nodes that want to hear all others, this one included, and until when.
@@ -359,11 +365,14 @@ impl HaNode {
             topology: Arc::default(),
             standing: Standing::default(),
             status: LocalStatus::default(),
-            report: NodeReport::default(),
+            facts: Arc::default(),
+            office: OfficeGate::default(),
+            epoch_start: None,
+            memory_limit: None,
+            used_databases: None,
             signs: HealthSigns::default(),
             judge: FitnessJudge::default(),
             outranked_since: None,
-            outbox: NodeOutbox::default(),
             heard: BTreeMap::new(),
             reported_slow: BTreeMap::new(),
             changes: GroupChanges::default(),
@@ -381,7 +390,6 @@ impl HaNode {
             quorum_recovery: None,
             leaderless_since: None,
             is_headless: false,
-            max_format: ControlFormat::V1,
             clock_origin: None,
             roll_calls: BTreeMap::new(),
             forced_until: Time(0),
@@ -423,7 +431,6 @@ impl HaNode {
     }
 
     /// True if the heartbeats of a majority show the time that `set_clock` has got last.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_clock_confirmed(&self) -> bool {
         self.clock_origin
@@ -439,14 +446,11 @@ impl HaNode {
     /// Sets the moves that this node makes as the Raft leader.
     pub fn set_spread_policy(&mut self, policy: controller::SpreadPolicy) {
         self.controller.policy = policy;
-        self.report.allowed_moves = Some(self.controller.allowed_moves());
     }
 
     /// Sets how this node, as the Raft leader of a cluster, uses spare replicas.
-    #[doc(hidden)]
     pub fn set_spare_policy(&mut self, policy: Option<controller::SparePolicy>) {
         self.controller.spare_policy = policy;
-        self.report.allowed_moves = Some(self.controller.allowed_moves());
     }
 
     /// Returns the durations, as `set_latency` has left them.
@@ -465,6 +469,12 @@ impl HaNode {
     #[must_use]
     pub fn topology(&self) -> &Arc<Topology> {
         &self.topology
+    }
+
+    /// Returns the agreed facts, as far as this node has applied them.
+    #[must_use]
+    pub fn facts(&self) -> &Arc<DeploymentFacts> {
+        &self.facts
     }
 
     /// Returns this node's Raft status.
@@ -523,12 +533,13 @@ impl HaNode {
         self.agent.defer_heartbeats(self.is_idle() && !matches!(input, NodeInput::Tick(_)));
         match input {
             NodeInput::Tick(status) => self.tick(now, status, effects),
-            NodeInput::Applied(topology) => self.on_applied(topology, effects),
+            NodeInput::Applied(facts) => self.on_applied(facts, effects),
             NodeInput::Standing(standing) => self.on_standing(standing),
             NodeInput::Message(from, message) => self.on_message(now, &from, message, effects),
             NodeInput::DataReport(report) => self.on_data_report(report, effects),
             NodeInput::Addresses(addresses) => self.discovery.addresses = addresses,
         }
+        self.follow_leadership(now, effects);
         self.settle(now, effects);
     }
 
@@ -563,13 +574,6 @@ impl HaNode {
         let (stalled_for, writable) = (self.status.stalled_for, self.status.writable);
         self.agent_input(agent::AgentInput::Health { stalled_for, writable });
         self.controller_input(controller::ControllerInput::Tick);
-        if self.standing.leads
-            && let Some(format) = self.next_format(now)
-        {
-            self.controller_input(controller::ControllerInput::Request(
-                controller::ControllerRequest::Format(format),
-            ));
-        }
         self.roll_calls.retain(|_, until| now < *until);
         self.change_membership(now, effects);
         self.repeat_handover_request(now, effects);
@@ -595,15 +599,17 @@ impl HaNode {
         self.asked
     }
 
-    fn on_applied(&mut self, topology: Arc<Topology>, effects: &mut Vec<NodeEffect>) {
+    fn on_applied(&mut self, facts: Arc<DeploymentFacts>, effects: &mut Vec<NodeEffect>) {
+        let topology = Arc::clone(&facts.topology);
+        self.facts = Arc::clone(&facts);
         let before = std::mem::replace(&mut self.topology, Arc::clone(&topology));
         self.snapshot_turns.retain(|node, _| topology.members.contains_key(node));
         self.contacts.retain(|node| topology.members.contains_key(node));
         self.note_new_slots(&before);
         // This node may be elsewhere than it was when its data were looked at.
         self.accept_data_position(effects);
-        self.agent_input(agent::AgentInput::Topology(Arc::clone(&topology)));
-        self.controller_input(controller::ControllerInput::Topology(topology));
+        self.agent_input(agent::AgentInput::Topology(topology));
+        self.controller_input(controller::ControllerInput::Facts(facts));
         if self.topology.settings != before.settings
             || self.topology.search_indexes.version != before.search_indexes.version
             || self.topology.follow_repeated != before.follow_repeated
@@ -617,23 +623,7 @@ impl HaNode {
         if before.leader != self.standing.leader {
             self.leader_changed = self.ticked;
         }
-        let was = before.leads.then_some(before.term);
-        let is = self.standing.leads.then_some(self.standing.term);
-        if was != is {
-            if was.is_some() {
-                self.controller_input(controller::ControllerInput::Deposed);
-            }
-            if is.is_some() {
-                let by_transfer = self.standing.by_transfer;
-                self.controller_input(controller::ControllerInput::Elected { by_transfer });
-            }
-        }
-        if before.voters != self.standing.voters || was != is {
-            self.controller_input(controller::ControllerInput::Voters(self.standing.voters.clone()));
-        }
-        if let Some(sent) = self.standing.quorum {
-            self.controller_input(controller::ControllerInput::Quorum { sent });
-        }
+        self.office.note_standing();
     }
 
     fn on_data_report(&mut self, report: DataReport, effects: &mut Vec<NodeEffect>) {
@@ -647,6 +637,8 @@ impl HaNode {
         }
         (self.reported, self.held, self.stored) = (report.position, report.shard, report.stored);
         self.writer = report.writer;
+        self.memory_limit = report.memory_limit;
+        self.note_epoch_start(report.epoch_start);
         // Before the acknowledgements: nobody acknowledges what is not there, or is about to go.
         self.accept_data_position(effects);
         self.agent_input(agent::AgentInput::Progress(report.progress));
@@ -664,7 +656,8 @@ impl HaNode {
         message: ControlMessage,
         effects: &mut Vec<NodeEffect>,
     ) {
-        if from.node == self.me().node || !(self.is_fellow(from) || message.is_for_strangers()) {
+        let is_fellow = from.deployment.is_some() && from.deployment == self.status.deployment;
+        if from.node == self.me().node || !(is_fellow || message.is_for_strangers()) {
             return;
         }
         match message {
@@ -676,6 +669,8 @@ impl HaNode {
             }
             ControlMessage::Heartbeat(_) | ControlMessage::Stored(..) => {}
             ControlMessage::Silent(silent) => self.on_silent(now, &silent),
+            // A Raft leader of 93318ed2 takes office before the switch.
+            ControlMessage::Lease(_) if self.facts.awaits_switch() => {}
             ControlMessage::Lease(lease) => self.agent_input(agent::AgentInput::Lease(lease)),
             ControlMessage::HandOver(order) => self.on_hand_over(now, order, effects),
             ControlMessage::Hello(hello) => self.on_hello(now, from, hello, effects),

@@ -210,7 +210,6 @@ impl HaNode {
     }
 
     /// True while this primary hands over, from the start of its drain on.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_handing_over(&self) -> bool {
         self.drain.is_some() || self.agent.hands_over()
@@ -274,9 +273,7 @@ impl HaNode {
     /// Asks the controller to remove a node. A node that is not the leader forwards the request.
     pub(super) fn forget(&mut self, node: NodeId, effects: &mut Vec<NodeEffect>) {
         if self.standing.leads {
-            self.controller_input(controller::ControllerInput::Request(
-                controller::ControllerRequest::Forget(node),
-            ));
+            self.controller_input(controller::ControllerInput::Forget(node));
         } else if let Some(leader) = self.standing.leader {
             effects.push(HaNode::tell(leader, ControlMessage::Forget(node)));
         }

@@ -2,11 +2,11 @@
 
 use super::*;
 use crate::commit::CommitTracker;
-use crate::entry::ShardChange;
+use crate::entry::{ShardChange, TopologyEntry};
 use crate::event::FailoverCause;
 use crate::ids::Mandate;
 use crate::message::{Heartbeat, Lease};
-use crate::topology::{MandateHolder, ONLY_SHARD};
+use crate::topology::{ControlFormat, MandateHolder, ONLY_SHARD};
 
 fn process(node: u64, incarnation: u64) -> Process {
     Process { node: NodeId(node), incarnation: Incarnation(incarnation) }
@@ -61,7 +61,7 @@ impl NodeFixture {
         };
         let mut fixture = NodeFixture {
             node: HaNode::new(now, setup),
-            topology: Topology::default(),
+            topology: Topology { format: ControlFormat::NEWEST, ..Topology::default() },
             now,
             status,
             tracker: CommitTracker::default(),
@@ -129,7 +129,7 @@ impl NodeFixture {
     }
 
     fn apply(&mut self) -> Vec<NodeEffect> {
-        self.tell(NodeInput::Applied(Arc::new(self.topology.clone())))
+        self.tell(NodeInput::Applied(Arc::new(self.topology.clone().into())))
     }
 
     fn lease(&mut self) -> Vec<NodeEffect> {
@@ -144,6 +144,8 @@ impl NodeFixture {
         self.released(end);
         let position = Some(ShardPosition { epoch: Epoch(1), offset: end });
         self.tell(NodeInput::DataReport(DataReport {
+            epoch_start: None,
+            memory_limit: None,
             done,
             drained,
             resync: None,
@@ -267,21 +269,10 @@ fn a_drain_that_does_not_end_is_given_up() {
 /// A heartbeat of another node, with the offset that it holds.
 fn says(fixture: &mut NodeFixture, node: u64, incarnation: u64, offset: u64) {
     let heartbeat = Heartbeat {
-        from: process(node, incarnation),
         seq: fixture.now.0,
         sent: fixture.now,
-        announcement: announcement(node),
         position: Some(ShardPosition { epoch: Epoch(1), offset }),
-        stalled_for: TimeSpan(0),
-        writable: true,
-        leading: None,
-        max_format: crate::ControlFormat::V1,
-        unix_ms: None,
-        lost: None,
-        storage: None,
-        contacts: Default::default(),
-        snapshot_turn: 0,
-        slow: Vec::new(),
+        ..Heartbeat::new(process(node, incarnation), announcement(node))
     };
     fixture.tell(NodeInput::Message(sender(node, Some(9)), ControlMessage::Heartbeat(Box::new(heartbeat))));
 }
@@ -380,21 +371,10 @@ fn who_is_left_goes_on_under_another_name() {
     fixture.status.leader_heard = None;
     let heard = |fixture: &mut NodeFixture, node| {
         let heartbeat = Heartbeat {
-            from: process(node, 1),
             seq: 1,
             sent: fixture.now,
-            announcement: announcement(node),
             position: None,
-            stalled_for: TimeSpan(0),
-            writable: true,
-            leading: None,
-            max_format: crate::ControlFormat::V1,
-            unix_ms: None,
-            lost: None,
-            storage: None,
-            contacts: Default::default(),
-            snapshot_turn: 0,
-            slow: Vec::new(),
+            ..Heartbeat::new(process(node, 1), announcement(node))
         };
         let message = ControlMessage::Heartbeat(Box::new(heartbeat));
         fixture.tell(NodeInput::Message(sender(node, Some(9)), message));
@@ -495,27 +475,16 @@ fn what_a_node_says_and_hears_does_not_grow_with_the_cluster() {
 }
 
 impl NodeFixture {
-    /// Lets 100 ms pass, in which these nodes send a heartbeat, each in its protocol version.
-    fn hear(&mut self, nodes: &[(u64, u8)]) -> Vec<NodeEffect> {
+    /// Lets 100 ms pass, in which these nodes send a heartbeat.
+    fn hear(&mut self, nodes: &[u64]) -> Vec<NodeEffect> {
         self.now = self.now.plus(TimeSpan::millis(100));
         let mut effects = self.lease();
-        for &(node, format) in nodes {
+        for &node in nodes {
             let heartbeat = Heartbeat {
-                from: process(node, 1),
                 seq: self.now.0,
                 sent: self.now,
-                announcement: announcement(node),
                 position: Some(ShardPosition { epoch: Epoch(1), offset: 10 }),
-                stalled_for: TimeSpan(0),
-                writable: true,
-                leading: None,
-                max_format: crate::ControlFormat(format),
-                unix_ms: None,
-                lost: None,
-                storage: None,
-                contacts: Default::default(),
-                snapshot_turn: 0,
-                slow: Vec::new(),
+                ..Heartbeat::new(process(node, 1), announcement(node))
             };
             effects.extend(self.tell(NodeInput::Message(
                 sender(node, Some(9)),
@@ -531,7 +500,7 @@ fn a_write_or_a_silent_member_ends_idleness() {
     let idle = || {
         let mut fixture = NodeFixture::serving();
         for _ in 0..5 {
-            index_of(&fixture.hear(&[(2, 1), (3, 1)]), |effect| {
+            index_of(&fixture.hear(&[2, 3]), |effect| {
                 matches!(effect, NodeEffect::Send(_, ControlMessage::Heartbeat(_)))
             });
         }
@@ -542,22 +511,29 @@ fn a_write_or_a_silent_member_ends_idleness() {
     fixture.news(0, 0, 11, &[]);
     assert!(!fixture.node.is_idle());
     let mut fixture = idle();
-    (0..2).for_each(|_| drop(fixture.hear(&[(2, 1)])));
+    (0..2).for_each(|_| drop(fixture.hear(&[2])));
     assert!(!fixture.node.is_idle());
 }
 
 #[test]
-fn the_format_changes_only_when_every_member_accepts_it() {
-    let mut fixture = NodeFixture::serving();
-    for (own, nodes, next) in [
-        (2, &[(2, 2), (3, 1)][..], None),
-        (2, &[(2, 2), (3, 3)], Some(2)),
-        (1, &[(2, 2), (3, 2)], None),
-        (2, &[(2, 2)], None),
-    ] {
-        fixture.node.set_max_format(ControlFormat(own));
-        (0..3).for_each(|_| drop(fixture.hear(nodes)));
-        assert_eq!(fixture.node.next_format(fixture.now), next.map(ControlFormat), "{nodes:?}");
+fn until_the_switch_a_node_takes_no_office_and_no_lease() {
+    let is_proposal = |effect: &NodeEffect| matches!(effect, NodeEffect::Propose(_));
+    for (format, leads) in [(1, false), (1, true), (2, true), (3, false), (3, true)] {
+        let mut fixture = NodeFixture::leading();
+        fixture.topology.format = ControlFormat(format);
+        let number = order(&fixture.apply());
+        let (leader, voters) = (Some(NodeId(if leads { 1 } else { 2 })), (1..=3).map(NodeId).collect());
+        let mut effects =
+            fixture.tell(NodeInput::Standing(Standing { leader, leads, voters, ..Standing::default() }));
+        fixture.news(number, 0, 10, &[(2, 10), (3, 10)]);
+        // The third member stays away.
+        (0..30).for_each(|_| effects.extend(fixture.hear(&[2])));
+        assert!(effects.iter().filter(|effect| **effect == NodeEffect::SwitchFormat).count() > 1);
+        assert!(!effects.iter().any(is_proposal) && !fixture.node.is_serving());
+        fixture.topology.format = ControlFormat::NEWEST;
+        let effects = [fixture.apply(), fixture.hear(&[2])].concat();
+        assert!(fixture.node.is_serving() && !effects.contains(&NodeEffect::SwitchFormat));
+        assert_eq!(effects.iter().any(is_proposal), leads);
     }
 }
 
@@ -566,18 +542,18 @@ fn the_majority_is_lost_when_neither_the_leader_nor_this_node_hears_it() {
     let mut fixture = NodeFixture::serving();
     let voters = (1..=5).map(NodeId).collect();
     fixture.tell(NodeInput::Standing(Standing { leader: Some(NodeId(2)), voters, ..Standing::default() }));
-    (0..10).for_each(|_| drop(fixture.hear(&[(2, 1)])));
+    (0..10).for_each(|_| drop(fixture.hear(&[2])));
     assert!(!fixture.node.is_lonely(), "the leader may hear the others");
     fixture
         .tell(NodeInput::Message(sender(2, Some(9)), ControlMessage::Silent((3..=5).map(NodeId).collect())));
     assert!(fixture.node.is_lonely());
-    fixture.hear(&[(2, 1), (3, 1)]);
+    fixture.hear(&[2, 3]);
     assert!(!fixture.node.is_lonely());
 }
 
 #[test]
 fn a_node_that_hears_a_majority_waits_for_a_second_election() {
-    let (majority, minority) = (&[(2, 1), (3, 1)][..], &[(2, 1)][..]);
+    let (majority, minority) = (&[2, 3][..], &[2][..]);
     for (leader, heard, leases, is_cut_off) in [
         (None, majority, 3, false),
         (None, majority, 5, true),

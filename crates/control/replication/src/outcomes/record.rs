@@ -86,7 +86,6 @@ impl CallRecorder {
     }
 
     /// Like `note`, for a reply in parts, which are kept instead of a copy.
-    #[doc(hidden)]
     pub fn note_parts(&mut self, number: u64, parts: Vec<Bytes>) {
         let Some(index) = number.checked_sub(self.unrecorded.end).map(|index| index as usize) else { return };
         if index >= self.split.len() {

@@ -13,7 +13,7 @@ use redoubt_store::{Class, Key};
 use smallvec::SmallVec;
 
 /// A list of set members borrowed from the arguments of a call. Up to eight need no allocation.
-type MemberList<'a> = SmallVec<[&'a [u8]; 8]>;
+type MemberList<'a> = SmallVec<&'a [u8], 8>;
 
 const NO_MEMBERS: CommandError =
     CommandError::text("ERR Mandatory argument MEMBERS is missing or not at the right position");

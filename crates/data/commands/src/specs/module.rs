@@ -26,7 +26,7 @@ pub const MODULE: &[CommandSpec] =
             .flags(ADMIN.with(Flags::NO_ASYNC_LOADING))
             .doc("7.0.0", "Returns an error, because modules cannot be loaded.")
             .args(&[Arg::string("path"), Arg::string("arg").optional().multiple()]),
-        server("unload", 3, ServerOp::BY_NAME)
+        server("unload", 3, ServerOp::Module(ModuleOp::Unload))
             .flags(ADMIN.with(Flags::NO_ASYNC_LOADING))
             .doc("4.0.0", "Returns an error, because modules cannot be unloaded.")
             .args(&[Arg::string("name")]),

@@ -2,6 +2,9 @@
 
 use super::*;
 
+const LOWER_FORMAT: &str = "this version switches every deployment to control format 4, which no build before 93318ed2 reads. \
+    Remove the line, or stay with 93318ed2 while you need a rollback to such a build";
+
 pub(super) const GROUP: Group = Group { title: "High availability", rows: ROWS };
 
 /// Checks that the text is empty or the address of a server.
@@ -69,7 +72,8 @@ const ROWS: &[Setting] = &[
     Setting::new("ha-verify-interval", int(0, 31_536_000), "3600")
         .about("seconds between two [comparisons](repair.md#copies-that-differ) of a shard's copies; 0: only on request"),
     Setting::new("ha-control-format", int(1, 4), "4")
-        .about("the newest control format that the deployment may switch to. Set an earlier one to keep a [rollback](upgrading.md#rolling-back) possible"),
+        .verified(|format| if format == "4" { Ok(()) } else { Err(LOWER_FORMAT.into()) })
+        .about("the newest control format that the deployment may switch to. This version has only 4, which keeps a [rollback](upgrading.md#rolling-back) possible"),
     Setting::new("ha-drain-delay", int(-1, 3_600_000), "-1")
         .about("how many milliseconds a [stopping node](restarts.md#stopping-a-node) goes on serving after it reports that it is not ready. -1 means 3000 if there is an `http-port`, and 0 otherwise"),
     Setting::new("ha-dns-cache", int(0, 3_600_000), "0").about("how many milliseconds clients may cache a DNS answer. A [stopping primary](restarts.md#stopping-a-node) does not hand over until this long after another node's start"),

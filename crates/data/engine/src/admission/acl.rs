@@ -73,7 +73,6 @@ impl Acl {
     }
 
     /// Sets whether the deployment has agreed on the default user, so that a change of `requirepass` leaves that user alone.
-    #[doc(hidden)]
     pub fn set_default_agreed(&self, on: bool) {
         self.is_default_agreed.store(on, Relaxed);
     }

@@ -50,7 +50,6 @@ pub const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
 /// A data command from a replica or a MONITOR client.
 pub const OBSERVES: CommandError = CommandError::text("ERR Replica can't interact with the keyspace");
 /// Returns the error for a command that is not allowed while subscribed.
-#[doc(hidden)]
 pub fn subscribers_only(command: &str) -> CommandError {
     CommandError::owned(format!(
         "ERR Can't execute '{command}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
@@ -63,11 +62,9 @@ pub const CANCELLED: CommandError = CommandError::text(
     "ERR cancelled, because the client has closed its connection or the read has held up replication",
 );
 /// The answer to the requests of a client that has closed its side of the connection while one of them waited for a primary.
-#[doc(hidden)]
 pub const NOT_RUN: &str =
     "ERR this command has not run, because its client closed the connection during the wait for a primary";
 /// The answer to an embedded client that is bound to a term which has ended.
-#[doc(hidden)]
 pub const TERM_ENDED: &str = "TERMENDED The term of this client has ended, so the command has not run";
 /// The answer to such a client for a command that another shard would have to run.
 pub(crate) const OUTSIDE_OF_TERM: CommandError =

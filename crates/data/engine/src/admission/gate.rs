@@ -23,7 +23,6 @@ pub struct Tenure {
 
 impl Tenure {
     /// Lets the client's commands run only on this node, and only until this serving period ends.
-    #[doc(hidden)]
     pub fn bind(self, client: &Client) {
         client.serving_period.get_or_init(|| self.fences);
     }
@@ -114,13 +113,11 @@ impl Gate {
     }
 
     /// Raises or lowers the barrier, behind which all calls on data wait while this node changes its role.
-    #[doc(hidden)]
     pub fn set_barred(&self, on: bool) {
         self.change(BARRED, if on { BARRED } else { 0 });
     }
 
     /// True while the barrier is up.
-    #[doc(hidden)]
     pub fn is_barred(&self) -> bool {
         self.has(BARRED, BARRED)
     }

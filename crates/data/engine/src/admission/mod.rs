@@ -10,7 +10,6 @@ pub mod refusal;
 pub mod renames;
 pub mod situation;
 pub mod slots;
-#[doc(hidden)]
 pub mod write_check;
 
 use crate::admission::errors::{LOADING, MASTERDOWN, NO_REPLICAS, OBSERVES, OOM, READ_ONLY, UNSERVED};

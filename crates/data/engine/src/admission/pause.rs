@@ -20,13 +20,6 @@ impl Pause {
         until != 0 && (until > steady_ms() || self.end(until))
     }
 
-    /// Holds writes back until the pause is ended.
-    pub fn hold_writes(&self) {
-        self.writes_only.store(true, Relaxed);
-        // A year: more than anybody waits, and no overflow for those who compute with it.
-        self.until_ms.store(steady_ms() + 365 * 24 * 3600 * 1000, Relaxed);
-    }
-
     /// Clears the pause that ended at `until`. Always returns false.
     #[cold]
     fn end(&self, until: i64) -> bool {

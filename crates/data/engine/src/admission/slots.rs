@@ -49,7 +49,6 @@ impl OwnedSlots {
     }
 
     /// True while commands on any slot wait for the end of its migration.
-    #[doc(hidden)]
     pub fn holds_any(&self) -> bool {
         !self.held.is_empty()
     }
@@ -60,13 +59,11 @@ impl OwnedSlots {
     }
 
     /// Notes that the replication stream goes on to remove the keys of slots that have left up to this index of the Raft log.
-    #[doc(hidden)]
     pub fn note_removal(&self, index: u64) {
         self.removed_as_of.store(index, SeqCst);
     }
 
     /// True if a replica that has applied the Raft log up to `index` knows of all slots whose keys it has removed.
-    #[doc(hidden)]
     pub fn knows_removals_at(&self, index: u64) -> bool {
         self.removed_as_of.load(SeqCst) <= index
     }

@@ -14,7 +14,6 @@ pub trait Relay: Send {
     fn applied(&mut self, bytes: &[u8], db: usize) -> u64;
 
     /// Like `applied`, for bytes that may be kept instead of a copy.
-    #[doc(hidden)]
     fn applied_shared(&mut self, bytes: &Bytes, db: usize) -> u64 {
         self.applied(bytes, db)
     }

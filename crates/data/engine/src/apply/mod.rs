@@ -120,7 +120,6 @@ impl StreamApplier {
     }
 
     /// Has `work` called again and again while a command waits for partitions.
-    #[doc(hidden)]
     pub fn while_waiting(&mut self, work: Box<dyn Fn() + Send + Sync>) {
         self.stream().on_wait = Some(work);
     }
@@ -287,9 +286,9 @@ impl StreamApplier {
     ) -> Result<(), ApplyError> {
         let mut words: Vec<&[u8]> = recycled(std::mem::take(&mut self.local.words));
         words.extend(self.spans.iter().map(|span| WordSpan { start: span.start - start, ..*span }.of(bytes)));
-        let ranges: SmallVec<[_; BATCH]> =
+        let ranges: SmallVec<_, BATCH> =
             self.batch.iter().map(|request| (request.from, request.to)).collect();
-        let ends: SmallVec<[_; BATCH]> = self.batch.iter().map(|request| request.end - start).collect();
+        let ends: SmallVec<_, BATCH> = self.batch.iter().map(|request| request.end - start).collect();
         let mut batch_bytes =
             BatchBytes::new((bytes, shared), &ends, &mut self.withheld, self.relay.as_deref_mut());
         let mut flow = Flow::Continue;

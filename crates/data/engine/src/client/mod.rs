@@ -208,10 +208,8 @@ pub mod flag {
         /// An embedding program has cancelled the requests that are unanswered, so none of them may stay blocked.
         CANCELLED,
         /// Has sent a command that another node had to run.
-        #[doc(hidden)]
         NEEDS_PRIMARY,
         /// Sees the deployment as one server (`ha-one-server`), or is a node that forwards or listens for such clients.
-        #[doc(hidden)]
         ONE_SERVER,
     }
 }
@@ -306,7 +304,6 @@ struct ClientOrigin {
 
 impl Client {
     /// Has MONITOR and the logs show this address for a forwarded session.
-    #[doc(hidden)]
     pub fn show_addr(&self, addr: String) {
         self.origin.get_or_init(Box::default).forwarded_addr.get_or_init(|| addr);
     }
@@ -317,7 +314,6 @@ impl Client {
     }
 
     /// True if its calls are an application's, here or through another node, and not the deployment's own traffic.
-    #[doc(hidden)]
     pub fn is_application(&self) -> bool {
         let own =
             flag::NODE | flag::PRIMARY | flag::REPLICA | flag::INTERNAL | flag::FILLS_SLOTS | flag::SENTINEL;
@@ -373,7 +369,6 @@ impl Client {
     }
 
     /// Notes that no blocking call of this client may take anything, on whichever thread it waits.
-    #[doc(hidden)]
     pub fn note_left(&self) {
         self.has_left.store(true, Release);
     }
@@ -383,13 +378,11 @@ impl Client {
     }
 
     /// True if it was closed at once, as by CLIENT KILL.
-    #[doc(hidden)]
     pub fn is_killed(&self) -> bool {
         self.is_killed.load(Acquire)
     }
 
     /// True if its commands run only on this node, and only in one serving period.
-    #[doc(hidden)]
     pub fn is_bound_to_term(&self) -> bool {
         self.serving_period.get().is_some()
     }
@@ -412,7 +405,6 @@ impl Client {
     }
 
     /// True if the client is closed because its buffers have exceeded a limit.
-    #[doc(hidden)]
     pub fn is_over_limit(&self) -> bool {
         self.is_over_limit.load(Acquire)
     }

@@ -177,7 +177,6 @@ impl Output {
     }
 
     /// Like `sendable`, if these bytes can be kept without a copy.
-    #[doc(hidden)]
     pub fn sendable_shared(&mut self, released: Released) -> Option<Bytes> {
         let (free, first) = (self.free(released), self.front.front()?);
         Some(first.slice(..free.min(first.len()))).filter(|bytes| !bytes.is_empty())

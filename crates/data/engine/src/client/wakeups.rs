@@ -44,7 +44,7 @@ impl WakeQueue {
 
 /// Wakes the clients, and each of their workers at most once.
 pub fn wake_together(clients: impl IntoIterator<Item = Arc<Client>>) {
-    let mut sleeping: SmallVec<[Arc<WakeQueue>; 4]> = SmallVec::new();
+    let mut sleeping: SmallVec<Arc<WakeQueue>, 4> = SmallVec::new();
     for client in clients {
         let Some(queue) = client.mailbox.queue() else {
             client.mailbox.wake();

@@ -75,7 +75,6 @@ impl Core {
     ///
     /// # Errors
     /// As of `drain`.
-    #[doc(hidden)]
     pub fn drain_at_barrier(&self, limit: Duration) -> Result<(), CommandError> {
         self.drain_within(self.keyspace.all_partitions(), Some(limit), READ_GRACE)
     }
@@ -84,7 +83,6 @@ impl Core {
     ///
     /// # Errors
     /// As of `drain`.
-    #[doc(hidden)]
     pub fn await_long_writes(&self, limit: Duration) -> Result<(), CommandError> {
         let (began, tick) = (Instant::now(), self.pool.update(CallQueue::tick));
         while self.pool.has_admitted_writes(tick) || !self.pool.read(CallQueue::busy).is_empty() {
@@ -151,13 +149,11 @@ impl Core {
     }
 
     /// Makes new calls wait wherever a long call holds partitions, until the ticket is dropped.
-    #[doc(hidden)]
     pub fn take_next_turn(&self) -> PoolTicket {
         self.pool.enter(CallKind::Waiter, self.keyspace.all_partitions())
     }
 
     /// Ends the long reads, and the scripts that have written nothing.
-    #[doc(hidden)]
     pub fn end_long_reads(&self) {
         self.scripts.end_harmless();
         self.pool.cancel_reads();

@@ -8,7 +8,6 @@ pub(super) type CrashListener = Box<dyn Fn(u64) + Send + Sync>;
 
 impl Core {
     /// Has `listener` called with a client's id before the process ends because of that client's call. It runs under the call's locks.
-    #[doc(hidden)]
     pub fn on_crash(&self, listener: impl Fn(u64) + Send + Sync + 'static) {
         self.on_crash.get_or_init(|| Box::new(listener));
     }
@@ -22,7 +21,6 @@ impl Core {
 
     /// Returns the ids of the clients for which one request has held its thread through this many calls of this function. Counting
     /// leaves out the time for which the process was suspended.
-    #[doc(hidden)]
     pub fn hung_clients(&self, checks: u32) -> Vec<u64> {
         self.clients
             .iter()

@@ -2,7 +2,6 @@
 
 mod client_totals;
 mod fatal_calls;
-#[doc(hidden)]
 pub mod uncounted;
 pub mod vital;
 
@@ -31,7 +30,7 @@ use crate::scripting::scripts::Scripts;
 use dashmap::DashMap;
 use redoubt_acl::Users;
 use redoubt_clock::unix_ms;
-use redoubt_config::{Config, FurtherValues, Values};
+use redoubt_config::{Config, Values};
 use redoubt_locks::{Mutex, RwLock};
 use redoubt_store::{CallKind, EvictionPolicy, EvictionPool, Garbage, Keyspace, PartitionSet, Txn};
 use redoubt_threads::JobPool;
@@ -68,7 +67,6 @@ pub struct Core {
     /// lock.
     pub changing: Mutex<()>,
     values: RwLock<Arc<Values>>,
-    further_values: RwLock<Arc<FurtherValues>>,
     followers: RwLock<Vec<SettingsCallback>>,
     /// Rises whenever running batches must end early (`renew`).
     pub generation: AtomicU64,
@@ -177,7 +175,6 @@ impl Core {
         Core {
             keyspace,
             values: RwLock::new(Arc::new(values)),
-            further_values: RwLock::new(Arc::new(config.further_values())),
             renamed: Renames::new(config.renames()),
             config: RwLock::new(config),
             followers: RwLock::default(),
@@ -235,7 +232,6 @@ impl Core {
     }
 
     /// True if another shard owns the hash slot, or may own it already.
-    #[doc(hidden)]
     pub fn may_have_left(&self, slot: u16) -> bool {
         // In this order: a slot that has moved is hidden before it is released.
         self.slots.as_ref().is_some_and(|slots| slots.is_held(slot) || self.keyspace.hidden().has(slot))
@@ -254,11 +250,6 @@ impl Core {
         Arc::clone(&self.values.read())
     }
 
-    /// Returns the typed settings that `values` lacks. They are published first.
-    pub fn further_values(&self) -> Arc<FurtherValues> {
-        Arc::clone(&self.further_values.read())
-    }
-
     /// Calls the function whenever settings are published.
     pub fn on_settings(&self, follower: impl Fn(&Values) + Send + Sync + 'static) {
         self.followers.write().push(Box::new(follower));
@@ -266,7 +257,6 @@ impl Core {
 
     /// Publishes the settings after the configuration changed.
     pub fn publish(&self, config: &Config) {
-        *self.further_values.write() = Arc::new(config.further_values());
         let values = Arc::new(config.values());
         self.configure(&values);
         // Before the followers are told: a part that begins too late for them finds the new settings by itself.
@@ -380,7 +370,6 @@ impl Core {
 
     /// Closes the chosen clients as a stop does: each gets the replies to its whole pipeline, and the end of its connection with them.
     /// It gets no further message.
-    #[doc(hidden)]
     pub fn send_away(&self, is_chosen: impl Fn(&Client) -> bool) {
         self.close_within(
             self.values().ha.drain_timeout,
@@ -391,7 +380,6 @@ impl Core {
 
     /// Like `send_away`, but no request begins after `time`. Zero is for clients whose requests cannot or must not run.
     /// The log says `why`.
-    #[doc(hidden)]
     pub fn close_within(&self, time: std::time::Duration, why: &str, is_chosen: impl Fn(&Client) -> bool) {
         let (now, grace) =
             (std::time::Instant::now(), std::time::Duration::from(self.values().ha.timing.handover));
@@ -412,7 +400,6 @@ impl Core {
     }
 
     /// Invalidates all keys for the tracking clients.
-    #[doc(hidden)]
     pub fn invalidate_caches(&self) {
         let mut delivery = Delivery::default();
         self.tracking.tell_emptied(&mut delivery, &self.clients);
@@ -420,12 +407,10 @@ impl Core {
     }
 
     /// Closes the clients that get messages or invalidations, because this node has missed some.
-    #[doc(hidden)]
     pub fn close_listeners(&self) {
         // The target of a redirection may be no subscriber, or on another node.
         self.invalidate_caches();
-        let taps = self.hub.tap_ids();
-        self.send_away(|client| client.has(flag::PUBSUB | flag::TRACKING) || taps.contains(&client.id));
+        self.send_away(|client| client.has(flag::PUBSUB | flag::TRACKING));
     }
 
     /// Returns the total bytes read from and written to the currently connected clients.

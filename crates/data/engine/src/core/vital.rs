@@ -7,13 +7,11 @@ use std::sync::{Arc, OnceLock, Weak};
 static BEFORE_ABORT: OnceLock<fn()> = OnceLock::new();
 
 /// Sets the function that `abort` calls first, to write the last lines of the log.
-#[doc(hidden)]
 pub fn before_abort(flush: fn()) {
     let _ = BEFORE_ABORT.set(flush);
 }
 
 /// Ends the process at once, as a crash does, but with its reason in the log.
-#[doc(hidden)]
 pub fn abort() -> ! {
     BEFORE_ABORT.get().inspect(|flush| flush());
     std::process::abort()

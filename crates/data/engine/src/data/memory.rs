@@ -26,7 +26,6 @@ pub struct Buffers {
     pub snapshot: AtomicUsize,
     /// Bytes of the values that full syncs, rewinds and slot moves keep until they have sent them, of the recorded replies of
     /// forwarded calls, and of links between nodes. Each adds its own.
-    #[doc(hidden)]
     pub copies: AtomicUsize,
 }
 
@@ -39,7 +38,7 @@ impl Buffers {
         }
     }
 
-    #[doc(hidden)]
+    /// Returns the bytes of all buffers.
     pub fn bytes(&self) -> usize {
         [&self.replicas, &self.append_only, &self.snapshot, &self.copies]
             .iter()
@@ -49,7 +48,6 @@ impl Buffers {
 }
 
 /// The bytes that one link between nodes, or one piece of a snapshot, has in `Buffers::copies`, until this is dropped.
-#[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct BookedBytes {
     buffers: Arc<Buffers>,
@@ -237,7 +235,6 @@ impl Memory {
     }
 
     /// True if `maxmemory` is set.
-    #[doc(hidden)]
     #[inline]
     pub fn is_limited(&self) -> bool {
         self.limit.load(Relaxed) != 0
@@ -266,7 +263,6 @@ impl Memory {
 
     /// Runs `work` on a thread of an embedding program, and counts what it allocates. A worker frees those bytes and subtracts them, so
     /// the sum would otherwise fall with each call.
-    #[doc(hidden)]
     pub fn count_lent<T>(&self, work: impl FnOnce() -> T) -> T {
         let before = thread_balance();
         let outcome = work();
@@ -281,7 +277,6 @@ impl Memory {
     }
 
     /// Returns a copy that does not count for `maxmemory`.
-    #[doc(hidden)]
     pub fn booked_copy(&self, bytes: &[u8]) -> Bytes {
         let mut booking = BookedBytes::new(self);
         booking.set(bytes.len());
@@ -323,7 +318,6 @@ impl Memory {
     }
 
     /// Makes `measured` count only these arenas of jemalloc.
-    #[doc(hidden)]
     pub fn count_arenas(&self, arenas: &[u32]) {
         let names = |arena| ["small", "large"].map(|size| format!("stats.arenas.{arena}.{size}.allocated\0"));
         self.own_figures.get_or_init(|| arenas.iter().flat_map(names).collect());
@@ -377,7 +371,6 @@ impl Memory {
 
     /// Runs a step of a snapshot. Encoding one long element takes several times its size for longer than two calibrations, which must
     /// not take that for data.
-    #[doc(hidden)]
     pub fn while_encoding<T>(&self, step: impl FnOnce() -> T) -> T {
         self.is_encoding.store(true, Relaxed);
         let result = step();
@@ -471,7 +464,6 @@ impl Memory {
 
     /// Returns the bytes that work in progress may still take, or `None` if it has too many. All of it shares the room between the data
     /// and the `ceiling`.
-    #[doc(hidden)]
     pub fn room(&self) -> Option<u64> {
         let ceiling = ceiling(self.limit.load(Relaxed), self.available.load(Relaxed));
         // With another allocator, only the buffers are known.
@@ -480,7 +472,6 @@ impl Memory {
 
     /// True if the bytes in use are nearer to the size of the machine than to the `ceiling`. The append-only queue and the backlog may each
     /// take their part even when a snapshot has filled the room, and the two parts together are all that the machine has left.
-    #[doc(hidden)]
     pub fn is_running_out(&self) -> bool {
         let available = self.available.load(Relaxed);
         self.used() > ceiling(self.limit.load(Relaxed), available).midpoint(available)
@@ -525,7 +516,6 @@ impl Memory {
     }
 
     /// Returns the time for which all writes have waited for the running snapshot, milliseconds.
-    #[doc(hidden)]
     pub fn writes_stopped_ms(&self) -> u64 {
         match self.writes_stopped.load(Relaxed) {
             0 => 0,
@@ -534,7 +524,6 @@ impl Memory {
     }
 
     /// True if writes wait for the running snapshot.
-    #[doc(hidden)]
     pub fn is_snapshot_awaited(&self) -> bool {
         let at = self.snapshot_awaited.load(Relaxed);
         at != 0 && micros().saturating_sub(at) < AWAITED_MICROS
@@ -548,7 +537,6 @@ impl Memory {
     }
 
     /// Notes the limit that holds on the primary that this server follows; 0 if it has none.
-    #[doc(hidden)]
     pub fn note_primary_limit(&self, limit: u64) {
         self.primary_limit.store(if limit == 0 { u64::MAX } else { limit }, Relaxed);
     }
@@ -573,7 +561,6 @@ impl Memory {
     }
 
     /// Returns the limit that holds in place of `maxmemory` since a takeover, if there is one.
-    #[doc(hidden)]
     pub fn taken_over(&self) -> Option<u64> {
         Some(self.taken_over.load(Relaxed)).filter(|bytes| *bytes != 0)
     }

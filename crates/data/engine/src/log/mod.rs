@@ -6,8 +6,6 @@
 mod outcomes;
 mod release;
 
-#[allow(deprecated)]
-pub use crate::compat::{Held, Hold};
 pub use redoubt_ha::release::Released;
 #[cfg(test)]
 pub(crate) use release::sample;
@@ -30,7 +28,6 @@ use std::sync::{Arc, OnceLock};
 const COPIED_BYTES_MAX: usize = 1024;
 
 /// Whole commands that were appended to the log, with the positions before and after them.
-#[doc(hidden)]
 #[derive(Clone, Copy)]
 pub struct LogPiece<'f> {
     /// The commands.
@@ -53,7 +50,6 @@ pub trait Consumer: Send + Sync {
     fn append(&self, offset: u64, frames: &[u8]);
 
     /// Like `append`, for a consumer that needs whole positions. The log calls only this.
-    #[doc(hidden)]
     fn append_piece(&self, piece: &LogPiece<'_>) {
         self.append(piece.start.offset, piece.frames);
     }
@@ -267,7 +263,6 @@ impl Log {
     }
 
     /// True if the log is the replication stream of another server.
-    #[doc(hidden)]
     pub fn is_foreign(&self) -> bool {
         self.inner.lock().foreign
     }
@@ -363,7 +358,6 @@ impl Log {
 
     /// Runs `work` while nothing is appended. All partitions must be held; this stops the commands that need none, such as SELECT
     /// and the record of an epoch on a replica.
-    #[doc(hidden)]
     pub fn while_frozen<T>(&self, work: impl FnOnce() -> T) -> T {
         /// Lets appends go on, also after a panic.
         struct FrozenLog<'l>(&'l Log);
@@ -385,7 +379,6 @@ impl Log {
     }
 
     /// Like `append_frames`. `shared`: the same bytes, which consumers may keep.
-    #[doc(hidden)]
     pub fn append_shared_frames(&self, frames: &[u8], shared: Option<&Bytes>, db: Option<usize>) -> u64 {
         let mut inner = self.lock_to_append();
         if db.is_some() && std::mem::take(&mut inner.fresh) {
@@ -407,19 +400,16 @@ impl Log {
     }
 
     /// Returns the position after the last byte.
-    #[doc(hidden)]
     pub fn end_position(&self) -> StreamPosition {
         self.inner.lock().trail.end()
     }
 
     /// Returns the offset after the last command that files have.
-    #[doc(hidden)]
     pub fn data_end(&self) -> u64 {
         self.inner.lock().trail.data_end()
     }
 
     /// Returns a position at or shortly before this offset, from which `redoubt_replication::position_at` finds the exact one.
-    #[doc(hidden)]
     pub fn mark_before(&self, offset: u64) -> Option<StreamPosition> {
         self.inner.lock().trail.mark_before(offset)
     }
@@ -452,7 +442,6 @@ impl Log {
     }
 
     /// Like `restart`, at the end of a trail.
-    #[doc(hidden)]
     pub fn restart_at(&self, trail: PositionTrail) {
         let mut inner = self.inner.lock();
         inner.outcomes.table.restart(trail.end());
@@ -464,15 +453,6 @@ impl Log {
         self.woken_at.store(u64::MAX, Release);
         let run = self.holds.restart(offset);
         inner.attached.iter().for_each(|consumer| consumer.restarted(run));
-    }
-
-    /// Changes the position at the end of the log, for `compat`.
-    pub(crate) fn correct(&self, change: impl FnOnce(&mut StreamPosition)) {
-        let mut inner = self.inner.lock();
-        let mut position = inner.trail.end();
-        change(&mut position);
-        inner.trail.go_on(position, Some(position.offset));
-        self.publish_end(&inner);
     }
 
     /// Returns a number that changes with each restart. Unlike `run`, it takes no lock.

@@ -47,19 +47,16 @@ impl Log {
     }
 
     /// Returns the table's answer to an inquiry. The answer holds once the log is committed up to its present end.
-    #[doc(hidden)]
     pub fn outcomes(&self, inquiry: &OutcomeInquiry) -> Option<Vec<u8>> {
         self.inner.lock().outcomes.table.answer(inquiry)
     }
 
     /// Returns a number that changes with each turn of the table, and the bytes of its replies.
-    #[doc(hidden)]
     pub fn outcome_figures(&self) -> (u64, usize) {
         (self.outcome_figures.turns.load(Relaxed), self.outcome_figures.bytes.load(Relaxed))
     }
 
     /// Ends a turn of the table, so that it forgets the sessions that have long been quiet.
-    #[doc(hidden)]
     pub fn age_outcomes(&self) {
         let forgotten = self.inner.lock().outcomes.table.end_turn();
         drop(forgotten);

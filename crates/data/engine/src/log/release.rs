@@ -240,7 +240,7 @@ impl ReleaseGates {
         }
         store(&self.upto, released.upto);
         self.asked.store(state.ledger.asked(), Release);
-        let mut ready = SmallVec::<[_; 64]>::new();
+        let mut ready = SmallVec::<_, 64>::new();
         for (source, upto) in released.upto.into_iter().enumerate() {
             while let Some((_, waiting)) =
                 state.waiting[source].pop_front_if(|(offset, _)| *offset <= upto || !is_same_life)

@@ -110,7 +110,6 @@ impl SlowLog {
     }
 
     /// Like `newest`, for the calls of applications, each with its Unix time in microseconds.
-    #[doc(hidden)]
     pub fn newest_of_applications(&self, count: usize) -> Vec<(i64, Arc<Entry>)> {
         let ring = self.ring.lock();
         ring.entries

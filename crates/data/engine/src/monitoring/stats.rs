@@ -163,7 +163,6 @@ impl Stats {
     }
 
     /// Like `latency`. The commands that a replica applies count only `with_stream`.
-    #[doc(hidden)]
     pub fn latency_of(&self, command: usize, with_stream: bool) -> Distribution {
         let mut times = self.latency_ever(command, with_stream);
         times.subtract(&self.times_before.lock()[command][usize::from(with_stream)]);
@@ -339,7 +338,6 @@ impl Stats {
     }
 
     /// Like `command`. The commands that a replica applies count only `with_stream`.
-    #[doc(hidden)]
     pub fn command_of(&self, id: usize, with_stream: bool) -> (u64, u64, u64, u64) {
         let of = |pick: fn(&CommandStats) -> &AtomicU64| -> u64 {
             self.slots(with_stream).map(|worker| pick(&worker.commands[id]).load(Relaxed)).sum()

@@ -29,7 +29,6 @@ pub fn may_get_foreign(kind: ChannelKind, name: &[u8]) -> bool {
 
 impl Hub {
     /// Delivers a frame that a tap has brought from another shard: `message` or `smessage`, the channel and the text.
-    #[doc(hidden)]
     pub fn publish_foreign(&self, delivery: &mut Delivery, [kind, channel, message]: [&[u8]; 3]) {
         let limit = self.subscriber_bytes_max.load(Relaxed);
         let mut give = |subscribers: &Subscribers, words: &[&[u8]]| {
@@ -49,7 +48,6 @@ impl Hub {
     }
 
     /// Returns the ids of the clients that `publish_foreign` may send something.
-    #[doc(hidden)]
     pub fn foreign_subscribers(&self) -> BTreeSet<u64> {
         let mut ids = BTreeSet::new();
         let mut add = |kind, name: &[u8], subscribers: &Subscribers| {

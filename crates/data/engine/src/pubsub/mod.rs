@@ -15,10 +15,7 @@ mod taps;
 mod tracking;
 
 pub use crate::client::inbox;
-#[allow(deprecated)]
-pub use crate::compat::Kind;
 pub(crate) use deferred::{DeferredMessages, MessageKind};
-#[doc(hidden)]
 pub use foreign::{gets_foreign, may_get_foreign};
 pub use monitor::Caller;
 pub use other_nodes::{ChangedName, OtherSubscribers};

@@ -69,7 +69,6 @@ impl Hub {
     }
 
     /// Sends the line of another node's call to the monitors that see one server.
-    #[doc(hidden)]
     pub fn show_foreign(&self, delivery: &mut Delivery, line: &[u8]) {
         delivery.message.encode(|frame| frame.extend_from_slice(line));
         let (limit, monitors) = (self.monitor_bytes_max.load(Relaxed), self.monitors.0.read());

@@ -1,7 +1,7 @@
 //! Taps: clients that get every published message, and count as no subscribers. A witness passes the messages on to its own.
 //! A node of another shard gets only those that stay within this shard.
 //!
-//! A primary's tap gets messages only while this node leads, between the frames `leads` and `follows`. A listener with one on each
+//! A tap gets messages only while this node leads, between the frames `leads` and `follows`. A listener with one on each
 //! node of a shard thus gets each message once, also across a handover, and sees when it may have missed some.
 
 use super::{Delivery, Hub, Subscribers, write_frame};
@@ -13,8 +13,7 @@ use std::sync::atomic::Ordering::Relaxed;
 /// The taps of a hub, and the role that they have been told.
 #[derive(Default)]
 pub(super) struct Taps {
-    always: Subscribers,
-    of_primary: Subscribers,
+    clients: Subscribers,
     leads: bool,
 }
 
@@ -30,28 +29,20 @@ impl Taps {
 }
 
 impl Hub {
-    /// Sends this client all messages from now on, as `message` or `smessage` with channel and text.
+    /// Sends this client all messages while this node is a primary, as `message` or `smessage` with channel and text. The client is told
+    /// the present role first.
     pub fn add_tap(&self, client: &Arc<Client>) {
         let mut taps = self.taps.0.write();
-        taps.always.add(client);
-        self.is_tapped.store(true, Relaxed);
-    }
-
-    /// Like `add_tap`, for the times at which this node is a primary. The client is told the present role first.
-    #[doc(hidden)]
-    pub fn add_primary_tap(&self, client: &Arc<Client>) {
-        let mut taps = self.taps.0.write();
-        taps.of_primary.add(client);
+        taps.clients.add(client);
         self.is_tapped.store(true, Relaxed);
         taps.tell_role([client].into_iter());
     }
 
     /// Notes that further messages begin on this node, or that they are those of its primary.
-    #[doc(hidden)]
     pub fn set_leads(&self, leads: bool) {
         let mut taps = self.taps.0.write();
         if std::mem::replace(&mut taps.leads, leads) != leads {
-            taps.tell_role(taps.of_primary.list.iter().map(|(_, client)| client));
+            taps.tell_role(taps.clients.list.iter().map(|(_, client)| client));
         }
     }
 
@@ -59,14 +50,9 @@ impl Hub {
     pub fn remove_tap(&self, id: u64) {
         if self.is_tapped.load(Relaxed) {
             let mut taps = self.taps.0.write();
-            let is_empty = taps.always.remove(id) & taps.of_primary.remove(id);
+            let is_empty = taps.clients.remove(id);
             self.is_tapped.store(!is_empty, Relaxed);
         }
-    }
-
-    /// Returns the clients whose taps also get the messages of this node's primary.
-    pub(crate) fn tap_ids(&self) -> Vec<u64> {
-        self.taps.0.read().always.list.iter().map(|(_, client)| client.id).collect()
     }
 
     /// Sends a message to the taps. `is_of_shard`: it is a keyspace event or on a sharded channel.
@@ -82,7 +68,7 @@ impl Hub {
             let limit = self.subscriber_bytes_max.load(Relaxed);
             delivery.message.encode(|frame| write_frame(frame, &words));
             let taps = self.taps.0.read();
-            let all = taps.always.list.iter().chain(taps.of_primary.list.iter().filter(|_| taps.leads));
+            let all = taps.clients.list.iter().filter(|_| taps.leads);
             let chosen = all.filter(|(_, client)| is_of_shard || !client.has(flag::ONE_SERVER));
             chosen.for_each(|(_, client)| delivery.give(client, limit, hold));
         }

@@ -31,7 +31,6 @@ pub struct Tracker {
 }
 
 /// The way to a client of another node, to which invalidations are redirected.
-#[doc(hidden)]
 pub trait RemoteRedirect: Send + Sync {
     /// Sends an invalidation of these keys, or of all. False if that client has gone.
     fn invalidate(&self, keys: Option<&[&[u8]]>) -> bool;
@@ -166,7 +165,6 @@ impl Tracking {
     }
 
     /// Sends the clients that see one server the invalidation of these keys of another shard, or of all.
-    #[doc(hidden)]
     pub fn tell_foreign(&self, delivery: &mut Delivery, clients: &Clients, keys: Option<&[&[u8]]>) {
         let sees_them =
             |id: &u64| self.trackers.get(id).is_some_and(|tracker| super::gets_foreign(&tracker.client));
@@ -224,13 +222,11 @@ impl Tracking {
     }
 
     /// Has a tracking client's invalidations go to another node.
-    #[doc(hidden)]
     pub fn redirect_remotely(&self, id: u64, remote: Box<dyn RemoteRedirect>) {
         self.remote.insert(id, remote);
     }
 
     /// Tells a tracking client that its target on another node has gone.
-    #[doc(hidden)]
     pub fn break_redirect(&self, id: u64) {
         let mut delivery = Delivery::default();
         self.trackers.get(&id).into_iter().for_each(|tracker| tell_broken(&mut delivery, &tracker));
@@ -238,7 +234,6 @@ impl Tracking {
     }
 
     /// Gives a client an invalidation that another node has redirected to it.
-    #[doc(hidden)]
     pub fn invalidate_for(&self, client: &Arc<Client>, keys: Option<&[&[u8]]>) {
         let mut delivery = Delivery::default();
         give(&mut delivery, client, keys, true);

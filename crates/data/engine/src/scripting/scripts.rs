@@ -166,13 +166,11 @@ impl Scripts {
     }
 
     /// Like `get`, with the time for which this server has had the script.
-    #[doc(hidden)]
     pub fn with_age(&self, sha: &str) -> Option<(Arc<Script>, Duration)> {
         self.get(sha).map(|script| (Arc::clone(&script), script.added_at.elapsed()))
     }
 
     /// True if the cache has been flushed within this time.
-    #[doc(hidden)]
     pub fn was_flushed_within(&self, time: Duration) -> bool {
         self.flushed_at.lock().is_some_and(|at| at.elapsed() < time)
     }

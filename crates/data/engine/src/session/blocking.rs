@@ -321,13 +321,11 @@ impl Session {
     }
 
     /// Returns the deadline of the parked call, by `steady_ms`.
-    #[doc(hidden)]
     pub fn parked_deadline(&self) -> Option<i64> {
         self.open.parked()?.deadline_ms
     }
 
     /// Returns the words of the parked call, if they differ from its request.
-    #[doc(hidden)]
     pub fn resolved_words(&self) -> Option<&[Box<[u8]>]> {
         self.open.parked().filter(|call| call.is_resolved).map(|call| &call.words[..])
     }

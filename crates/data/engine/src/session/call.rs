@@ -96,7 +96,6 @@ impl Session {
     ///
     /// # Errors
     /// The status with which the command waits for its turn. It then begins again.
-    #[doc(hidden)]
     pub fn visit_partitions(
         &mut self,
         batch: &mut Batch<'_>,
@@ -453,7 +452,7 @@ impl Session {
 }
 
 /// Returns the names of a call's keys.
-pub(super) fn names_of_keys<'a>(command: &Command, args: &Args<'a>) -> SmallVec<[&'a [u8]; 4]> {
+pub(super) fn names_of_keys<'a>(command: &Command, args: &Args<'a>) -> SmallVec<&'a [u8], 4> {
     let mut keys = KeyList::new();
     // Arguments that contradict the key specs make the handler answer with its own error.
     let _ = keys_of(command.spec, args, &mut keys);

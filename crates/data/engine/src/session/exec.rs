@@ -126,7 +126,6 @@ impl Session {
     }
 
     /// Makes the changes of fieldsets that a transaction has made on another node. Returns true if it has any.
-    #[doc(hidden)]
     pub fn repeat_fieldset_changes(&mut self, multi: &Multi) -> bool {
         if multi.fieldset_changes().next().is_none() {
             return false;

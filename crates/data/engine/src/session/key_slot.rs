@@ -99,20 +99,12 @@ impl Session {
         }
     }
 
-    /// Notes that the node which forwards this client routes scripts by `slot_of`. That of df047ffd sends one without keys to any shard.
-    #[doc(hidden)]
-    pub fn expect_placed_scripts(&mut self) {
-        self.places_scripts = true;
-    }
-
     /// Returns the slot at which a script without keys runs for a client that sees one server, whatever that client's node is: that of
     /// its first argument with a `{tag}`, or else of its first argument, or 0.
     pub(super) fn slot_of_script(&self, command: &Command, args: &Args<'_>) -> Option<u16> {
         let runs_script =
             matches!(command.spec.run, Run::Engine(EngineOp::Script(_))) && !command.spec.keys.is_empty();
-        let is_placed =
-            self.client.has(flag::ONE_SERVER) && (self.places_scripts || !self.client.has(flag::FORWARDED));
-        let words = args.words().get(3..).filter(|_| runs_script && is_placed)?;
+        let words = args.words().get(3..).filter(|_| runs_script && self.client.has(flag::ONE_SERVER))?;
         // The braces of JSON are no tag.
         let tagged = words.iter().find(|word| has_tag(word) && !word.contains(&b'"'));
         Some(tagged.or(words.first()).map_or(0, |word| slot_of(word)))

@@ -109,8 +109,7 @@ impl Session {
                 core.stats.long_calls.fetch_add(1, Relaxed);
                 Instant::now()
             });
-            is_busy =
-                self.script.is_suspended() && since.elapsed() >= core.further_values().busy_reply_threshold;
+            is_busy = self.script.is_suspended() && since.elapsed() >= core.values().busy_reply_threshold;
             permit.keep_time(batch.ctx.now_ms());
             long.begun = Some((permit, batch.ctx.txn.suspend()));
         } else if core.pool.read(CallQueue::busy).intersects(&long.partitions) {
@@ -128,7 +127,6 @@ impl Session {
     }
 
     /// True if the next call is a script, or has one, that waits for its next slice.
-    #[doc(hidden)]
     pub fn has_suspended_script(&self) -> bool {
         self.script.is_suspended()
     }

@@ -43,7 +43,6 @@ pub use rights::Rights;
 pub(crate) use stream::CommandStream;
 pub use stream::{Fault, Origin, StreamProgress};
 pub use subscriber::SubscriberState;
-#[doc(hidden)]
 pub use tracking::ForwardedRead;
 pub use tracking::{ClientTracking, TrackingMode, TrackingState};
 pub use transaction::{Multi, QueuedCommand, Transaction};
@@ -162,7 +161,6 @@ pub trait Host {
 
     /// Returns the work that looks for these scripts on the other nodes of a cluster, and adds those that it finds to the script
     /// cache. With `is_patient` it waits for a failover, and fails if a shard that may have one of them stays silent.
-    #[doc(hidden)]
     #[allow(clippy::type_complexity, reason = "a name for it would be one more export")]
     fn script_search(
         &self,
@@ -264,8 +262,6 @@ pub struct Session {
     written: Cell<u64>,
     /// The id of the client on the node that forwards it, if it has CLIENT TRACKING NOLOOP there. Otherwise 0.
     no_loop: u64,
-    /// True if the node that forwards the client sends a script without keys to the slot of its arguments.
-    places_scripts: bool,
     /// The running, parked or next request, if another node forwards the client and its outcomes go into the log.
     recorded: Option<RecordedCall>,
     /// True if that request has committed effects, has run or was parked.
@@ -304,7 +300,6 @@ impl Session {
             ran: None,
             written: Cell::new(0),
             no_loop: 0,
-            places_scripts: false,
             recorded: None,
             is_recorded_done: false,
             needs_record: false,
@@ -364,7 +359,6 @@ impl Session {
     }
 
     /// Takes over the fieldsets of a client of another node, and its id there if it has CLIENT TRACKING NOLOOP.
-    #[doc(hidden)]
     pub fn mirror(&mut self, fieldsets: Fieldsets, no_loop: u64) {
         (self.fieldsets, self.no_loop) = ((!fieldsets.is_empty()).then(|| Box::new(fieldsets)), no_loop);
     }

@@ -189,7 +189,6 @@ impl Session {
 
     /// Notes that the client has closed its side. It has left if its call waits for longer than a job takes, since an element may come
     /// meanwhile. Otherwise its pipeline runs to the end, as on a server that reads that end afterwards.
-    #[doc(hidden)]
     pub fn note_half_closed(&mut self) {
         if self.open.exists() && !matches!(self.open.wait, Some(CallWait::Job(_) | CallWait::Scripts(_))) {
             self.client.note_left();
@@ -203,14 +202,12 @@ impl Session {
 
     /// Refuses all further calls on data, because the client has closed its side while a request waited for a primary. It has
     /// probably timed out, and goes on through a new connection. The old request could then overwrite a later one.
-    #[doc(hidden)]
     pub fn refuse_further_calls(&mut self) {
         self.open.has_client_given_up = true;
         self.cut_off();
     }
 
     /// Like `postpone`, for a call that waits until its primary is known.
-    #[doc(hidden)]
     pub fn await_primary(&mut self, limit_ms: i64, again_ms: i64) -> bool {
         self.open.has_awaited_primary = true;
         self.postpone(limit_ms, again_ms)
@@ -223,7 +220,6 @@ impl Session {
     }
 
     /// True for a blocking write that has not run by the time that its client has left. The element that it took would be lost.
-    #[doc(hidden)]
     #[inline]
     pub fn has_abandoned(&self, command: &Command) -> bool {
         command.spec.flags.has(Flags::BLOCKING.with(Flags::WRITE))

@@ -64,7 +64,6 @@ impl Session {
     }
 
     /// True if the client's counts of subscribers include those of the other nodes.
-    #[doc(hidden)]
     pub fn counts_other_nodes(&self, values: &Values) -> bool {
         values.ha.route == Routing::Forward || self.client.has(flag::ONE_SERVER)
     }
@@ -102,7 +101,6 @@ impl Session {
 
     /// Delivers the messages and keyspace events of a transaction so far, ahead of its commit. A transaction needs that before it changes
     /// its own subscriptions.
-    #[doc(hidden)]
     pub fn tell_messages(&self, batch: &mut Batch<'_>) {
         if !self.deferred.borrow().is_empty() {
             let _order = self.core.hub.order_messages();

@@ -10,27 +10,23 @@ use redoubt_replication::ForwardedSessionId;
 
 impl Session {
     /// Has the outcomes of this new session's calls recorded. They run only while this node leads that epoch.
-    #[doc(hidden)]
     pub fn record_outcomes(&mut self, id: ForwardedSessionId, epoch: u64) {
         self.recorded.get_or_insert_with(|| RecordedCall::first(id, epoch, &self.core));
     }
 
     /// True after `record_outcomes`.
-    #[doc(hidden)]
     #[inline]
     pub fn records_outcomes(&self) -> bool {
         self.recorded.is_some()
     }
 
     /// Notes that the forwarding node has this many further replies.
-    #[doc(hidden)]
     #[inline]
     pub fn confirm_replies(&self, count: u64) {
         self.recorded.iter().for_each(|call| call.recorder().confirm(count));
     }
 
     /// Notes the reply of the call that has waited. Does nothing for an empty one.
-    #[doc(hidden)]
     pub fn note_late_reply(&self, reply: &[u8]) {
         self.recorded.iter().for_each(|call| drop(call.note(reply)));
     }
@@ -51,7 +47,6 @@ impl Session {
     }
 
     /// Returns an offset before which no call has run whose reply is not in the output yet. `None` while a parked call is being served.
-    #[doc(hidden)]
     pub fn unanswered_since(&self) -> Option<u64> {
         // First: a call that still waits afterwards is recorded behind this offset.
         let end = self.core.log.end();

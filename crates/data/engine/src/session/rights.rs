@@ -128,7 +128,7 @@ impl Session {
         self.client.has(flag::FORWARDED)
             && match command.spec.run {
                 Run::Server(ServerOp::Replication(ReplicationOp::Replconf)) => {
-                    ["redoubt", "redoubt-unblock"].iter().any(|option| args.len() > 1 && args.is(1, option))
+                    args.len() > 1 && args.is(1, "redoubt")
                 }
                 Run::Engine(EngineOp::Multi) => true,
                 _ => is_queued,

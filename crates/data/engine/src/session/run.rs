@@ -186,7 +186,7 @@ impl Session {
             return;
         }
         let run = plans[index..].iter().take_while(|plan| joins(plan));
-        let elements: SmallVec<[&[u8]; 32]> = run
+        let elements: SmallVec<&[u8], 32> = run
             .filter_map(|plan| {
                 let element = plan.command?.spec.element;
                 (element > 0 && element < plan.args.len()).then(|| plan.args.get(element))

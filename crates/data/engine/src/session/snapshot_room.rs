@@ -125,7 +125,7 @@ impl Session {
 }
 
 /// Returns the keys that a call names and may change.
-fn changed_keys<'a>(command: &Command, args: &Args<'a>) -> SmallVec<[&'a [u8]; 4]> {
+fn changed_keys<'a>(command: &Command, args: &Args<'a>) -> SmallVec<&'a [u8], 4> {
     let mut keys = KeyList::new();
     // Arguments that contradict the key specs make the handler answer with its own error.
     let _ = keys_of(command.spec, args, &mut keys);

@@ -162,7 +162,6 @@ impl ClientTracking {
     }
 
     /// Notes that a forwarded call has come back unanswered. Its CLIENT CACHING YES holds again.
-    #[doc(hidden)]
     pub fn note_return(&mut self) {
         if let Some(active) = &mut self.0 {
             active.options.is_told |=
@@ -209,7 +208,6 @@ impl Session {
     }
 
     /// Invalidates all keys of a client that is being closed for a gap. It must keep nothing of its last replies.
-    #[doc(hidden)]
     pub fn invalidate_if_closing(&self, output: &mut Output) {
         let Some(options) = self.tracking.options().filter(|_| self.client.inbox.is_sealed()) else { return };
         if options.redirect != 0 {

@@ -19,7 +19,7 @@ pub struct QueuedCommand {
     pub(super) command: &'static Command,
     /// The words, one after the other, and where each ends.
     bytes: Vec<u8>,
-    ends: SmallVec<[usize; 8]>,
+    ends: SmallVec<usize, 8>,
 }
 
 impl QueuedCommand {
@@ -34,7 +34,7 @@ impl QueuedCommand {
     }
 
     /// As `words`, without an allocation for a usual call.
-    pub(super) fn few_words(&self) -> SmallVec<[&[u8]; 12]> {
+    pub(super) fn few_words(&self) -> SmallVec<&[u8], 12> {
         let mut from = 0;
         self.ends.iter().map(|end| &self.bytes[std::mem::replace(&mut from, *end)..*end]).collect()
     }
@@ -200,7 +200,6 @@ impl Transaction {
     }
 
     /// Returns the hash slots of the keys that are watched on this node.
-    #[doc(hidden)]
     pub fn watched_slots(&self) -> impl Iterator<Item = u16> {
         self.watched.iter().flat_map(|watched| &watched.keys).map(|(_, key)| slot_of(key))
     }

@@ -12,16 +12,12 @@ mod quoting;
 mod reader;
 mod rewrite;
 
-#[allow(deprecated)]
-pub use crate::compat::Kind;
-#[doc(hidden)]
 pub use checksum::RunningChecksum;
 pub use directory::{Directory, DirectoryError, Rewritten};
 pub use manifest::{Entry, FileKind, Manifest, ManifestError};
 pub use mark::Mark;
 pub use other_names::find_others;
 pub use reader::{Chunk, CommandReader, Place};
-#[doc(hidden)]
 pub use rewrite::write_key_part_from;
 pub use rewrite::{write_blessing, write_key, write_key_part, write_select};
 
@@ -56,7 +52,6 @@ pub fn annotate_place(out: &mut Vec<u8>, stream: &str, offset: u64) {
 }
 
 /// Adds the line with the position that the commands so far lead to. Directly after a place it is the position of that place.
-#[doc(hidden)]
 pub fn annotate_position(out: &mut Vec<u8>, position: &StreamPosition) {
     // A vector takes everything.
     let _ = write!(out, "#{}:{position}\r\n", StreamPosition::NAME);
@@ -66,7 +61,6 @@ pub fn annotate_position(out: &mut Vec<u8>, position: &StreamPosition) {
 const BATCH: &str = "#batch\r\n";
 
 /// Adds the line that announces a position. A file that ends before that position is torn, even between two commands.
-#[doc(hidden)]
 pub fn annotate_batch(out: &mut Vec<u8>) {
     out.extend_from_slice(BATCH.as_bytes());
 }

@@ -30,7 +30,6 @@ pub struct Chunk<'a> {
     /// The replication id and offset from a preceding annotation.
     pub place: Option<Place>,
     /// The position that the commands before this chunk lead to, if an annotation says so.
-    #[doc(hidden)]
     pub reached: Option<StreamPosition>,
 }
 
@@ -44,7 +43,6 @@ pub struct Place {
     /// The offset that the files must have reached before the place; 0 if they do not say.
     pub follows: u64,
     /// The whole position of the place, if the file has it.
-    #[doc(hidden)]
     pub position: Option<StreamPosition>,
 }
 
@@ -138,13 +136,11 @@ impl<R: Read> CommandReader<R> {
     }
 
     /// True if the file has checksums, and the bytes so far do not end with one.
-    #[doc(hidden)]
     pub fn lacks_last_checksum(&self) -> bool {
         self.checksum.is_some() && self.verified != self.position()
     }
 
     /// True if the bytes so far have announced a position that has not come.
-    #[doc(hidden)]
     pub fn lacks_last_position(&self) -> bool {
         self.in_batch
     }

@@ -34,7 +34,6 @@ pub fn write_key_part(
 }
 
 /// Like `write_key_part`, for a value that may change between two parts, and is read through the cursor that follows it.
-#[doc(hidden)]
 pub fn write_key_part_from(
     out: &mut Vec<u8>,
     key: &[u8],

@@ -37,7 +37,6 @@ pub trait File: Write + Send {
     ///
     /// # Errors
     /// The error of the file system.
-    #[doc(hidden)]
     fn overwrite(&mut self, _bytes: &[u8]) -> Result<()> {
         Err(ErrorKind::Unsupported.into())
     }
@@ -71,19 +70,16 @@ pub trait Folder: Send + Sync {
 
     /// Opens a file for `File::overwrite`, creating it if it is missing. Reserves `reserved` bytes for it if the file system can,
     /// and syncs it.
-    #[doc(hidden)]
     fn open_in_place(&self, _name: &str, _reserved: u64) -> Result<Box<dyn File>> {
         Err(ErrorKind::Unsupported.into())
     }
 
     /// Returns what tells a file from its copies: its inode number, its creation time in nanoseconds or 0, and the bytes that it occupies.
-    #[doc(hidden)]
     fn identity(&self, _name: &str) -> Result<(u64, u64, u64)> {
         Err(ErrorKind::Unsupported.into())
     }
 
     /// Returns the bytes that this process may still write to the folder's file system.
-    #[doc(hidden)]
     fn free_bytes(&self) -> Result<u64> {
         Err(ErrorKind::Unsupported.into())
     }

@@ -138,7 +138,6 @@ impl<R: Read> Reader<R> {
     /// Makes the reader check the file in bounded memory. A value of up to about `bytes_max` bytes is built whole. A larger collection is
     /// built in parts of that size, so a member that stands in two parts goes unnoticed. Of a larger string or value of a module, only
     /// the structure is checked. The values of the records are of no use then.
-    #[doc(hidden)]
     pub fn check_in_parts(&mut self, bytes_max: u64) {
         self.input.check = Some(CheckLimit { bytes_max, start: 0, is_partial: false });
     }

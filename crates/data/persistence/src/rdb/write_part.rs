@@ -31,7 +31,6 @@ impl Writer<Vec<u8>> {
     ///
     /// # Errors
     /// As `key`.
-    #[doc(hidden)]
     pub fn key_part_from(
         &mut self,
         key: &[u8],

@@ -80,7 +80,6 @@ pub(super) fn write_stream_item<W: Write>(
             out.length(pending as u64);
         }
         StreamItem::Owned(id) => out.fixed_id(id),
-        _ => unreachable!("every item of a stream has a place in the format"),
     }
     out.raw(&[])
 }

@@ -90,7 +90,6 @@ pub(super) fn write_items<W: Write>(
         ValueItem::Field(field) => write_field(out, kind, field, soonest),
         ValueItem::Scored(member, score) => out.value(member).and_then(|()| out.raw(&score.to_le_bytes())),
         ValueItem::Stream(item) => write_stream_item(out, kind, item),
-        _ => unreachable!("every item of a value has a place in the format"),
     };
     let mut failed = None;
     let has_more = cursor.read(value, |item| failed = failed.take().or_else(|| write(item).err()));

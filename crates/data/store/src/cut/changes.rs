@@ -167,7 +167,6 @@ impl Txn<'_> {
 
     /// Returns true if a change of this key would make the running snapshot copy more than `bytes_max` bytes. The snapshot then
     /// saves the key next, and the caller should wait for that with the partition unlocked.
-    #[doc(hidden)]
     pub fn must_be_saved_first(&self, key: &Key<'_>, bytes_max: usize) -> bool {
         let entry =
             self.database(key.slot).and_then(|database| database.find(key)).map(|found| found.entry());

@@ -47,7 +47,6 @@ impl<'k> Txn<'k> {
 
     /// Like `begin_cut`, for the keys with these names in any database. Only they become pending, so the work does not grow with
     /// the other data.
-    #[doc(hidden)]
     pub fn begin_cut_of<'n>(
         &mut self,
         sink: Arc<dyn CutSink>,

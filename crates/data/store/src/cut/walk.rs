@@ -77,7 +77,6 @@ impl<'k> CutWalk<'k> {
     }
 
     /// Returns a function with which another thread can cancel the snapshot and free what it keeps, while this one is blocked.
-    #[doc(hidden)]
     pub fn canceller(&self) -> Arc<dyn Fn() + Send + Sync> {
         let running = Arc::clone(&self.running);
         Arc::new(move || running.cancel())

@@ -129,13 +129,6 @@ macro_rules! register {
                 }
             }
 
-            /// See `DataType::REWRITES_IN_STEPS`.
-            pub fn rewrites_in_steps(self) -> bool {
-                match self {
-                    $(ExtensionRef::$name(_) => <$type as DataType>::REWRITES_IN_STEPS,)*
-                }
-            }
-
             /// Returns the address of the value in memory.
             pub fn address(self) -> usize {
                 match self {

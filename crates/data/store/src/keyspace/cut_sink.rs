@@ -44,26 +44,21 @@ pub trait CutSink: Send + Sync {
 
     /// True if the sink implements `save_from`. Every value of more than one part then goes there, whatever `parts_from` says, and a
     /// write to it does not copy it.
-    #[doc(hidden)]
     fn reads_cursors(&self) -> bool {
         false
     }
 
     /// Like `save_part`, but the value may have changed since the snapshot began, and must be read through the cursor.
-    #[doc(hidden)]
     fn save_from(&self, key: &CutKey<'_>, _cursor: &mut ValueCursor, first: bool) -> bool {
         self.save_part(key, first)
     }
 
     /// Notes that the snapshot cannot have the key with this name as it was. The cut is cancelled.
-    #[doc(hidden)]
     fn note_lost(&self, _key: &[u8]) {}
 
     /// Notes the estimated bytes of data that only the snapshot still needs.
-    #[doc(hidden)]
     fn note_kept(&self, _bytes: usize) {}
 
     /// Notes that such data were freed.
-    #[doc(hidden)]
     fn note_freed(&self, _bytes: usize) {}
 }

@@ -232,19 +232,16 @@ impl Keyspace {
     }
 
     /// Returns the number of databases that clients may name. It is less than `databases` while another node has fewer.
-    #[doc(hidden)]
     pub fn offered_databases(&self) -> usize {
         self.databases().min(self.offered.load(Relaxed))
     }
 
     /// Limits `offered_databases`.
-    #[doc(hidden)]
     pub fn offer_databases(&self, count: usize) {
         self.offered.store(count, Relaxed);
     }
 
     /// Returns the number of databases up to the last one that has keys, and at least 1. It takes no lock.
-    #[doc(hidden)]
     pub fn used_databases(&self) -> usize {
         let guard = crossbeam_epoch::pin();
         let has_keys = |database: &Database| {
@@ -254,14 +251,12 @@ impl Keyspace {
     }
 
     /// True while a snapshot runs.
-    #[doc(hidden)]
     #[inline]
     pub fn has_cut(&self) -> bool {
         self.cuts.is_running.load(Relaxed)
     }
 
     /// True unless a snapshot runs that still saves keys.
-    #[doc(hidden)]
     pub fn is_cut_cancelled(&self) -> bool {
         self.cuts.running().is_none_or(|running| running.is_cancelled())
     }

@@ -15,7 +15,6 @@ use crate::value::{StrMut, Value, ValueMut, ValueRef};
 use bytes::Bytes;
 
 /// A key with its value that is in no table yet. Making it needs no lock.
-#[doc(hidden)]
 pub struct PreparedKey(KeyEntry);
 
 /// True if a request takes hardly more memory than a long string in it would by itself. jemalloc gives each of them whole pages.
@@ -105,7 +104,6 @@ impl<'k> Txn<'k> {
     }
 
     /// Sets a string to the third word of a SET, and records that command. A long string shares its bytes with the record.
-    #[doc(hidden)]
     #[inline]
     pub fn set_logged_string(&mut self, key: &Key<'_>, words: &[&[u8]], expiry: Expiry) {
         let Some(frame) =
@@ -161,19 +159,16 @@ impl<'k> Txn<'k> {
     }
 
     /// Prepares a key with a string for `insert_prepared`. No partition need be held.
-    #[doc(hidden)]
     pub fn prepare_string(&self, name: &[u8], bytes: &[u8], expire_ms: Option<i64>) -> PreparedKey {
         PreparedKey(KeyEntry::new(name, self.text(bytes), expire_ms, self.clock.initial()))
     }
 
     /// Like `prepare_string`, for a value of any type.
-    #[doc(hidden)]
     pub fn prepare(&self, name: &[u8], mut value: Value, expire_ms: Option<i64>) -> PreparedKey {
         PreparedKey(KeyEntry::new(name, value.payload(), expire_ms, self.clock.initial()))
     }
 
     /// Inserts a prepared key while data are loaded, and wakes no client. If the key exists, it `replaces` that, or else returns false.
-    #[doc(hidden)]
     pub fn insert_prepared(&mut self, key: &Key<'_>, prepared: PreparedKey, replaces: bool) -> bool {
         assert!(prepared.0.key() == key.bytes && !self.keep_expired, "a key is in its table only once");
         if let Some(location) = self.find(key) {
@@ -283,7 +278,6 @@ impl<'k> Txn<'k> {
 
     /// Moves a value and its expiry to the key `to` of database `db`, which must not exist (RENAME, MOVE). Selects that database.
     /// Returns false if there is no such value.
-    #[doc(hidden)]
     pub fn move_value(&mut self, from: &Key<'_>, db: usize, to: &Key<'_>) -> bool {
         let Some(location) = self.find(from) else { return false };
         // SAFETY: see the note above `impl`; no change of the value is under way.

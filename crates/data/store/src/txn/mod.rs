@@ -150,7 +150,6 @@ pub struct Txn<'k> {
     /// The request that runs, if it is a long one: a string may keep its buffer.
     pub request: Option<Bytes>,
     /// True if a scan ends at the first slot of another shard, whose number it returns as its cursor, instead of skipping it.
-    #[doc(hidden)]
     pub scans_one_range: bool,
     /// Records the touched keys, for tests.
     pub recorder: Recorder,
@@ -288,7 +287,6 @@ impl<'k> Txn<'k> {
     }
 
     /// True if a client is blocked in a held partition that needs other partitions too.
-    #[doc(hidden)]
     #[inline]
     pub fn has_linked_waiters(&self) -> bool {
         // SAFETY: it is called only for held partitions, and the reference ends here.

@@ -68,7 +68,6 @@ impl Txn<'_> {
     ///
     /// # Errors
     /// The string itself, if it cannot be shared because it is short or was changed in place.
-    #[doc(hidden)]
     pub fn shared_string(&self, key: &Key<'_>) -> Result<Bytes, Option<Str<'_>>> {
         let entry = self.find_raw(key).ok_or(None)?.entry();
         entry.shared().ok_or_else(|| entry.as_str())

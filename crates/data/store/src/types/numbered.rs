@@ -108,9 +108,9 @@ impl<M: Member> NumberedMembers<M> {
     /// Prefetches the memory needed to look up these members, one stage at a time for all of them.
     pub(crate) fn look_ahead(&self, members: &[&[u8]]) {
         let Some(index) = &self.index else { return };
-        let hashes: SmallVec<[u64; 32]> = members.iter().map(|member| member_hash(member)).collect();
+        let hashes: SmallVec<u64, 32> = members.iter().map(|member| member_hash(member)).collect();
         hashes.iter().for_each(|hash| index.prefetch::<SOON>(*hash));
-        let found: SmallVec<[u32; 32]> = hashes.iter().filter_map(|hash| index.candidate(*hash)).collect();
+        let found: SmallVec<u32, 32> = hashes.iter().filter_map(|hash| index.candidate(*hash)).collect();
         found.iter().for_each(|id| prefetch::<SOON>(ptr::from_ref(self.get(*id)).cast()));
         found.iter().for_each(|id| prefetch::<SOON>(self.get(*id).key_address()));
     }

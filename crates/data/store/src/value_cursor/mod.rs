@@ -20,8 +20,6 @@ use std::borrow::Cow;
 use std::ops::Range;
 
 /// One step of reading a collection.
-#[doc(hidden)]
-#[non_exhaustive]
 pub enum ValueItem<'a> {
     /// A node of a list.
     Node(&'a Packed),
@@ -48,7 +46,6 @@ pub(crate) enum TypedCursor {
 }
 
 /// The progress of reading a value in parts.
-#[doc(hidden)]
 pub struct ValueCursor {
     pub(crate) typed: TypedCursor,
     pub(crate) follows_changes: bool,

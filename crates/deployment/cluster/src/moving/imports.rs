@@ -141,7 +141,6 @@ impl SlotImports {
     ///
     /// # Errors
     /// When the keys that this node has in the slots may be the only ones.
-    #[doc(hidden)]
     pub fn try_begin(
         &self,
         ha: &Ha,
@@ -166,7 +165,6 @@ impl SlotImports {
     ///
     /// # Errors
     /// When another import takes the slots meanwhile, or this node ceases to be the primary.
-    #[doc(hidden)]
     pub fn remove_leftovers(
         &self,
         context: &ClusterContext,
@@ -275,7 +273,7 @@ fn source_keeps(context: &Arc<ClusterContext>, plan: &SlotMove) -> bool {
 /// Commits a no-op entry and waits until it is applied here, so that this node knows all earlier decisions.
 fn knows_all(context: &ClusterContext) -> bool {
     let ha = &context.ha;
-    let Ok(index) = ha.agreed_blocking(TopologyEntry::Fact(Fact::Nothing)) else { return false };
+    let Ok(index) = ha.commit_blocking(TopologyEntry::Fact(Fact::Nothing)) else { return false };
     ha.wait_for(GRACE, || ha.applied() >= index)
 }
 

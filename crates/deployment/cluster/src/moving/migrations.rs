@@ -11,7 +11,7 @@ use redoubt_engine::admission::slots::{OwnedSlots, SlotBounds};
 use redoubt_ha::pins::REBALANCE;
 use redoubt_ha::placement::even_out;
 use redoubt_ha::slot_move::MoveCause;
-use redoubt_ha::{ControlFormat, NodeId, ShardId};
+use redoubt_ha::{NodeId, ShardId};
 use redoubt_locks::Mutex;
 use redoubt_node::run_id;
 use redoubt_node::{Ha, View};
@@ -174,7 +174,6 @@ impl Migrations {
     }
 
     /// Returns the reason, other than memory, why slots that this node is to give away stay.
-    #[doc(hidden)]
     pub fn hindrance(&self) -> Option<String> {
         self.hindrance.lock().clone()
     }
@@ -270,26 +269,15 @@ fn check_not_filling(context: &ClusterContext, target: NodeId) -> Result<(), Str
     }
 }
 
-/// Returns the cause of an operator's move, for its entries. It is refused if the cluster would undo it.
-fn operators_cause(context: &ClusterContext, target: ShardId) -> Result<MoveCause, String> {
+/// Returns the cause of an operator's move, for its entries.
+fn operators_cause(context: &ClusterContext, target: ShardId) -> MoveCause {
     let (ha, view) = (&context.ha, context.ha.view());
     let rebalances = ha.layout(&view, &context.core.values()).settings().rebalances;
-    // A new cluster switches its format a moment after it has formed.
-    let can_pin = || ha.wait_for(ha.apply_timeout(), || ha.view().topology.format >= ControlFormat::V3);
+    // A pinned slot counts for the shard that it came from, so this target would later get its whole share on top.
     let lacks_share = || even_out(&view.topology, &BTreeSet::new()).iter().any(|(.., to)| *to == target);
-    match () {
-        // A pinned slot counts for the shard that it came from, so this target would later get its whole share on top.
-        () if !rebalances && lacks_share() => Ok(MoveCause::Operator),
-        // Other slots stay also after a time without rebalancing.
-        () if view.topology.shard_count() > 0 && view.topology.format >= ControlFormat::V3 => {
-            Ok(MoveCause::Pinned)
-        }
-        () if !rebalances => Ok(MoveCause::Operator),
-        () if can_pin() => Ok(MoveCause::Pinned),
-        () => Err(format!(
-            "the cluster would move as many slots back: set {REBALANCE} to no, or finish the upgrade to control format 3"
-        )),
-    }
+    // Other slots stay also after a time without rebalancing.
+    let pins = rebalances || (view.topology.shard_count() > 0 && !lacks_share());
+    if pins { MoveCause::Pinned } else { MoveCause::Operator }
 }
 
 fn move_all(
@@ -333,7 +321,7 @@ fn move_all(
                 super::room::check(context, (slot, end), route.to.0)?;
                 MoveCause::Automatic(copies)
             } else {
-                operators_cause(context, route.to.0)?
+                operators_cause(context, route.to.0)
             };
             GroupMigration { context, ha, task, route, slots: (slot, end), cause, offered: &offered }
                 .run(&mut link)?;

@@ -42,7 +42,6 @@ pub use rebalance::rebalance;
 pub use removal::removal_report;
 pub use room::room_report;
 pub use seal::{compare_import, seal_import};
-#[doc(hidden)]
 pub use storing::StoreRequest;
 pub use task::{MigrationPlan, new_name};
 pub use weights::weight_report;

@@ -6,7 +6,7 @@ use crate::ClusterContext;
 use redoubt_ha::entry::TopologyEntry;
 use redoubt_ha::layout::LayoutPlan;
 use redoubt_ha::placement::SlotTransfer;
-use redoubt_ha::{ControlFormat, Fact, ShardId};
+use redoubt_ha::{Fact, ShardId};
 use redoubt_node::{Ha, Request, View};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -69,7 +69,6 @@ fn start_if_room(context: &Arc<ClusterContext>, view: &View, mut own: Vec<SlotTr
     let (is_new, megabytes) =
         (context.migrations.lacking.swap(lacking, Relaxed) == 0, lacking.div_ceil(1 << 20));
     if lacking > 0
-        && topology.format > ControlFormat::V1
         && !super::room::is_cache(context)
         && let Some(count) = plan.one_more_shard()
     {
@@ -118,7 +117,7 @@ pub(super) fn planned_copies(context: &ClusterContext, from: ShardId, to: ShardI
 /// Starts a planned failover of this node's shard if the plan wants another node to lead it.
 fn hand_over_if_due(ha: &Ha, view: &View, plan: &LayoutPlan, shard: ShardId) {
     if let Some(successor) =
-        plan.successors(shard).into_iter().find(|node| ha.may_fail_over(view, Some(*node)).is_ok())
+        plan.successors(shard).into_iter().find(|node| view.may_fail_over(Some(*node)).is_ok())
     {
         tracing::info!("Nodes are to leave the cluster: another becomes the primary (cluster-drain)");
         // If nothing comes of it, it is asked for again.

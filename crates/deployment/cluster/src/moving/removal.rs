@@ -5,7 +5,7 @@ use crate::ClusterContext;
 use redoubt_ha::layout::LayoutPlan;
 use std::collections::BTreeSet;
 
-/// Returns this node's answer to `NodeVerb::Removal`, as lines of INFO. Each is there only if it applies:
+/// Returns this node's answer to `NodeCommand::Removal`, as lines of INFO. Each is there only if it applies:
 ///
 /// - `obstacle`: the reason why the node cannot leave.
 /// - `shortfall`: the protection that slots would lose.

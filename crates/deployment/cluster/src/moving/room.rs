@@ -2,7 +2,6 @@
 
 use super::weights::part_of_data;
 use crate::ClusterContext;
-use redoubt_client::PeerError;
 use redoubt_clock::unix_ms;
 use redoubt_engine::admission::slots::SlotBounds;
 use redoubt_ha::layout::LayoutPlan;
@@ -78,7 +77,7 @@ fn is_relieved_by(context: &ClusterContext, target: ShardMemory) -> bool {
 pub fn room_report(context: &ClusterContext) -> String {
     let (ShardMemory { data, limit }, obstacle) =
         (own_memory(context), context.core.write_obstacle(&context.core.values()));
-    // The figures say how much a full node lacks. Earlier versions take the third word for no answer, and so move nothing either.
+    // The figures say how much a full node lacks.
     match obstacle.filter(|obstacle| obstacle.cause != "full").and_then(|obstacle| obstacle.error) {
         Some(error) => format!("{data} {limit} {error}"),
         None => format!("{data} {limit}"),
@@ -94,19 +93,11 @@ fn report_of(context: &ClusterContext, shard: ShardId) -> Option<(ShardMemory, O
     }
     let (request, end) =
         (ha.node_request(NodeCommand::Room, &[]), Instant::now() + view.timing.handover.into());
-    match ha.ask_each([(view.endpoint(primary)?, request)], |_| Instant::now() < end).next()? {
-        // A node of ac13d391 does not know the question.
-        Err(PeerError::Reply(why)) if why.contains("unknown version or verb") => {
-            Some((ShardMemory { data: 0, limit: u64::MAX }, None))
-        }
-        answer => {
-            let text = String::from_utf8(answer.ok()?).ok()?;
-            let mut words = text.splitn(3, ' ');
-            let memory =
-                ShardMemory { data: words.next()?.parse().ok()?, limit: words.next()?.parse().ok()? };
-            Some((memory, words.next().map(str::to_owned)))
-        }
-    }
+    let answer = ha.ask_each([(view.endpoint(primary)?, request)], |_| Instant::now() < end).next()?;
+    let text = String::from_utf8(answer.ok()?).ok()?;
+    let mut words = text.splitn(3, ' ');
+    let memory = ShardMemory { data: words.next()?.parse().ok()?, limit: words.next()?.parse().ok()? };
+    Some((memory, words.next().map(str::to_owned)))
 }
 
 /// Returns the memory of a shard that is to get slots, or the reason why it gets none.

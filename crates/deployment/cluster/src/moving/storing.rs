@@ -114,7 +114,7 @@ impl<'m> TargetFiles<'m> {
         let (me, source) = (self.context.ha.view().me.node, &topology.shards[&self.route.from.0]);
         let stores = |node: &NodeId| match *node == me {
             true => self.context.replicated.is_persistent(),
-            false => topology.format >= redoubt_ha::ControlFormat::V3 && !topology.caches.contains(node),
+            false => !topology.caches.contains(node),
         };
         source.replicas.difference(&topology.uncounted).chain(source.in_sync.keys()).any(stores)
     }
@@ -203,10 +203,6 @@ impl<'m> TargetFiles<'m> {
             is_member(node) && Instant::now() < end
         });
         let read = |(to, answer): (&redoubt_node::Endpoint, Result<Vec<u8>, PeerError>)| match answer {
-            // A node of bfea3006 does not know the question, and stores the keys as its settings say.
-            Err(PeerError::Reply(why)) if why.contains("unknown version or verb") => {
-                Ok(Some((STORED.to_owned(), 0)))
-            }
             Err(PeerError::Reply(why)) => {
                 Err(format!("{}:{} cannot store the keys: {why}", to.host, to.port))
             }

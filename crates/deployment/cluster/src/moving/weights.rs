@@ -5,7 +5,7 @@ use redoubt_clock::unix_ms;
 use redoubt_engine::admission::slots::SlotBounds;
 use redoubt_ha::ShardId;
 use redoubt_locks::Mutex;
-use redoubt_replication::NodeVerb;
+use redoubt_replication::NodeCommand;
 use redoubt_store::{SLOTS, Txn};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -50,7 +50,7 @@ fn weigh(context: &ClusterContext, slot: u16) -> Result<u64, String> {
     Ok(bytes as u64)
 }
 
-/// Returns this node's answer to `NodeVerb::Weight`: the part of its data that these ranges of slots have, from 0 to 1.
+/// Returns this node's answer to `NodeCommand::Weight`: the part of its data that these ranges of slots have, from 0 to 1.
 ///
 /// # Errors
 /// When the ranges are not of the form `0-99,200-299`, or the data cannot be read now.
@@ -65,7 +65,7 @@ pub fn weight_report(context: &ClusterContext, ranges: &str) -> Result<String, S
     Ok((named as f64 / weights.iter().sum::<u64>().max(1) as f64).to_string())
 }
 
-/// Returns the part of a shard's data that these slots have. If its primary does not tell, as in an earlier version, all slots count as
+/// Returns the part of a shard's data that these slots have. If its primary does not tell, all slots count as
 /// equally full. Each group of slots is measured again before it moves.
 pub(super) fn part_of_data(context: &ClusterContext, shard: ShardId, ranges: &[SlotBounds]) -> f64 {
     let (ha, view) = (&context.ha, context.ha.view());
@@ -75,7 +75,7 @@ pub(super) fn part_of_data(context: &ClusterContext, shard: ShardId, ranges: &[S
         if primary == view.me.node {
             return weight_report(context, &named).ok();
         }
-        let request = ha.verb_request(NodeVerb::Weight, &[named.as_bytes()]);
+        let request = ha.node_request(NodeCommand::Weight, &[named.as_bytes()]);
         let end = Instant::now() + view.timing.handover.into();
         String::from_utf8(
             ha.ask_each([(view.endpoint(primary)?, request)], |_| Instant::now() < end).next()?.ok()?,

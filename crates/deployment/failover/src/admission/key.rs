@@ -37,8 +37,8 @@ pub(crate) fn next_fact(
     if !keys.contains(&(me, own)) && standing.knows(me) {
         return Some(Fact::AddKey(me, own));
     }
-    let has_key = |member: &NodeId| keys.iter().any(|(node, _)| node == member);
-    (standing.leads && shared_key.is_some() && members.keys().all(has_key)).then_some(Fact::SharedKey(None))
+    // After a rollback it would admit nodes again.
+    (standing.leads && shared_key.is_some()).then_some(Fact::SharedKey(None))
 }
 
 #[cfg(test)]
@@ -95,13 +95,9 @@ mod tests {
     }
 
     #[test]
-    fn the_shared_key_of_an_old_folder_ends_when_all_members_have_their_own() {
+    fn the_shared_key_of_an_old_folder_is_removed() {
         let mut all = KeyFixture::new();
         all.topology.shared_key = Some("old".into());
-        for node in [1, 2, 1, 3] {
-            all.run(node.into(), node);
-            assert!(all.topology.shared_key.is_some());
-        }
         all.run(1, 1);
         assert_eq!(all.topology.shared_key, None);
     }

@@ -24,7 +24,6 @@ pub(crate) struct NodeLogins {
     secrets: BTreeMap<PublicKey, Option<Secret>>,
     /// Number of forgotten nodes, which only grows; `None` before the ports were told anything.
     forgotten: Option<usize>,
-    shared_key: Option<String>,
 }
 
 /// Derives secrets beside the control thread, because each takes some milliseconds on purpose.
@@ -50,7 +49,6 @@ impl NodeLogins {
     /// Follows changes of settings, users and members.
     pub(crate) async fn follow(&mut self, context: &FailoverContext, group: &HaRaftGroup, node: &HaNode) {
         self.follow_member_keys(context, group, node);
-        self.follow_shared_key(context, group, node.topology().shared_key.as_ref()).await;
         self.follow_passwords(context, group, node).await;
     }
 
@@ -71,24 +69,6 @@ impl NodeLogins {
             client.inspect(|client| context.server.kill(client));
         }
         (self.members, self.forgotten) = (members, Some(forgotten.len()));
-    }
-
-    async fn follow_shared_key(
-        &mut self,
-        context: &FailoverContext,
-        group: &HaRaftGroup,
-        key: Option<&String>,
-    ) {
-        // The client port outlives the driver of a node that begins anew.
-        context.ha.peers.logins().set_shared_key(key.map(String::as_str));
-        if key == self.shared_key.as_ref() {
-            return;
-        }
-        self.shared_key = key.cloned();
-        match derive(context, self.shared_key.iter().cloned().collect()).await.pop() {
-            Some(secret) => group.set_agreed_secret(secret),
-            None => group.drop_agreed_secret(),
-        }
     }
 
     async fn follow_passwords(&mut self, context: &FailoverContext, group: &HaRaftGroup, node: &HaNode) {

@@ -120,13 +120,11 @@ async fn follow(
     while offers.changed().await.is_ok() {
         let next = offers.borrow_and_update().clone();
         let (new, old) = (&next.facts.topology, &last.facts.topology);
-        let differs = new.users != old.users
-            || new.settings != old.settings
-            || next.facts.logins != last.facts.logins
-            || next.facts.limit_setters != last.facts.limit_setters;
+        let differs =
+            new.users != old.users || new.settings != old.settings || next.facts.logins != last.facts.logins;
         let has_other_members =
             !new.members.keys().eq(old.members.keys()) || new.shards.is_empty() != old.shards.is_empty();
-        if has_other_members || new.format != old.format || new.password_graces != old.password_graces {
+        if has_other_members || new.password_graces != old.password_graces {
             context.files.set_due();
         }
         if differs || (next.is_current && !last.is_current) {

@@ -1,59 +1,74 @@
-//! The lines that the records of df047ffd and bfea3006 tell of. They count for each item until a line of it is known.
+//! Converts the records of logins that earlier releases have left. Each conversion writes the present form, and so happens once.
+//! A mistake here would bring a withdrawn login back. `tests/golden` has folders with these records.
 
-use super::records::{self, USERS_READ};
-use redoubt_agreement::{ABSENT, AgreedItem, Agreement, KnownLine, LineSource, NodeLines, passwords};
+use super::lines::{MAXCLIENTS, lowered_maxclients};
+use super::records::{self, DEFAULT_LINE, LINES_KNOWN, SETTINGS_READ, USERS_READ};
+use redoubt_agreement::{ABSENT, AgreedItem, Agreement, FileLines, LineSource, NodeLines};
+use redoubt_config::Config;
 use redoubt_ha::topology::Topology;
+use std::io;
 use std::path::Path;
 
 /// The record of the saved lines that an edit of the users file has outdated, and of that file's lines whose users were deleted.
-pub(crate) const ACL_OUTDATED: &str = "acl-outdated";
+const ACL_OUTDATED: &str = "acl-outdated";
 
-fn add(known: &mut Agreement, item: &AgreedItem, (version, source, id): (u64, LineSource, &str)) {
-    known.lines.entry(item.clone()).or_default().insert(KnownLine {
-        version,
-        source,
-        saver: 0,
-        id: id.into(),
-    });
-}
-
-/// Returns the lines that the files in a server's folder tell of.
-pub(super) fn of_folder(dir: &Path, files: &NodeLines) -> Agreement {
+/// Moves the record `acl-outdated` of df047ffd into `lines-known`.
+pub(super) fn convert_outdated(dir: &Path, configuration: &FileLines) -> io::Result<()> {
+    let text = match std::fs::read_to_string(dir.join(ACL_OUTDATED)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        text => text?,
+    };
     let (mut known, listed) =
         (Agreement::default(), records::read(&dir.join(USERS_READ)).unwrap_or_default());
-    for (name, outdated) in records::read(&dir.join(ACL_OUTDATED)).unwrap_or_default() {
+    for (name, outdated) in records::parse(text.lines()) {
         let later = match listed.get(&name) {
             Some(id) if *id == outdated => (1, LineSource::Saved, ABSENT),
             id => (1, LineSource::UsersFile, id.map_or(ABSENT, |id| id)),
         };
         let item = AgreedItem::User(name);
-        add(&mut known, &item, later);
+        records::add_line(&mut known, &item, later);
         // Any other line in the configuration was written after that.
-        if let Some(line) = files.configuration.lines.get(&item).filter(|line| !line.has_id(&outdated)) {
-            add(&mut known, &item, (2, LineSource::Saved, &line.id));
+        if let Some(line) = configuration.lines.get(&item).filter(|line| !line.has_id(&outdated)) {
+            records::add_line(&mut known, &item, (2, LineSource::Saved, &line.id));
         }
     }
-    if let (Some(present), former) = records::passwords(&dir.join(records::PASSWORDS_READ))
-        && !former.is_empty()
-    {
-        let (item, default) = (AgreedItem::requirepass(), AgreedItem::default_user());
-        former.iter().for_each(|id| add(&mut known, &item, (0, LineSource::PasswordFile, id)));
-        add(&mut known, &item, (1, LineSource::PasswordFile, &present));
-        let is_later = |rules: &str| passwords::of(rules).iter().all(|password| !former.contains(password));
-        if let Some(line) = files
-            .configuration
-            .lines
-            .get(&default)
-            .filter(|line| is_later(&line.value) && !known.lines.contains_key(&default))
-        {
-            add(&mut known, &default, (2, LineSource::Saved, &line.id));
-        }
-    }
-    known.lines.extend(records::known_lines(dir).lines);
-    known
+    // The lines that a later release has stored go first.
+    let mut stored = records::known_lines(dir);
+    known.lines.extend(stored.lines);
+    stored.lines = known.lines;
+    records::replace(&dir.join(LINES_KNOWN), &records::notes_of(&stored))?;
+    std::fs::remove_file(dir.join(ACL_OUTDATED))
 }
 
-/// Adds the lines of the users file that nodes of those releases have told their deployment of. Those of bfea3006 have only told names.
+/// Records the line of `maxclients`, if df047ffd has recorded the value to which the limit of open files has lowered it.
+pub(super) fn convert_maxclients(dir: &Path, config: &Config, configuration: &FileLines) -> io::Result<()> {
+    let (path, lowered) = (dir.join(SETTINGS_READ), lowered_maxclients(config));
+    let is_lowered =
+        |record: &records::ByName| lowered.is_some() && record.get(MAXCLIENTS) == lowered.as_ref();
+    let Some(mut record) = records::read(&path).filter(is_lowered) else { return Ok(()) };
+    match configuration.lines.get(&AgreedItem::Setting(MAXCLIENTS.into())) {
+        Some(line) => record.insert(MAXCLIENTS.into(), line.id.clone()),
+        None => record.remove(MAXCLIENTS),
+    };
+    records::replace(&path, &records::text_of(&record))
+}
+
+/// Adds the default user to the record of the users file, if bfea3006 has left it out. Its line would pass for an edit otherwise.
+pub(super) fn convert_users_record(dir: &Path, file: &mut FileLines) {
+    let path = dir.join(USERS_READ);
+    let (Ok(text), Some(read)) = (std::fs::read_to_string(&path), &mut file.read) else { return };
+    if text.lines().any(|line| line.starts_with(DEFAULT_LINE) && !line.contains(' ')) {
+        return;
+    }
+    let (mut record, default) = (records::parse(text.lines()), AgreedItem::default_user());
+    if let Some(line) = file.lines.get(&default) {
+        record.insert(default.name().into(), line.id.clone());
+        read.insert(default, vec![line.id.clone()]);
+    }
+    records::write(&path, &record);
+}
+
+/// Adds the lines of the users file that control formats 2 and 3 have stored in the topology. Format 2 has only their names.
 pub(super) fn add_told(topology: &Topology, files: &mut NodeLines) {
     for (name, id) in records::parse(topology.file_users.iter().map(String::as_str)) {
         let item = AgreedItem::User(name);
@@ -63,6 +78,6 @@ pub(super) fn add_told(topology: &Topology, files: &mut NodeLines) {
             .and_then(|file| file.lines.get(&item))
             .map_or("unknown", |line| &line.id);
         let id = if id.is_empty() { own.to_owned() } else { id };
-        add(&mut files.earlier, &item, (0, LineSource::UsersFile, &id));
+        records::add_line(&mut files.earlier, &item, (0, LineSource::UsersFile, &id));
     }
 }

@@ -5,7 +5,7 @@ use redoubt_config::TlsValues;
 
 /// Proposes the settings by which this node encrypts, unless the nodes have agreed on them. Later commands and edits change them like any other.
 pub(super) fn agree_if_used(tls: &TlsValues, lines: &NodeLines, decided: &mut Reconciliation) {
-    // Without a line, CONFIG SET has switched an earlier release over.
+    // Without a line, CONFIG SET has switched this node over before the settings were agreed ones.
     for (name, is_on) in
         [("tls-cluster", tls.nodes && !tls.replication), ("tls-replication", tls.replication)]
     {

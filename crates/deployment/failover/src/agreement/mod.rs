@@ -6,7 +6,6 @@
 pub(crate) mod agreed_state;
 pub(crate) mod earlier;
 pub(crate) mod encryption;
-pub(crate) mod format_limit;
 pub(crate) mod leader_contact;
 pub(crate) mod lines;
 pub(crate) mod proposals;
@@ -44,55 +43,31 @@ pub struct FileContents {
     follows_files: bool,
     /// The values that settings get back when their line is removed.
     defaults: Arc<BTreeMap<String, String>>,
-    /// The id of `maxclients` as a limit of the machine has lowered it. Earlier releases take that for its line.
-    lowered_maxclients: Option<String>,
     /// On a single server, the facts that a deployment has in its Raft log.
     known: Agreement,
 }
 
 impl FileContents {
-    /// Takes the lines of a start and reads their records. `password` is that of the password file, if there is one.
+    /// Takes the lines of a start and reads their records. `passwords` are those of the files of clients and of nodes. If the first has
+    /// changed since the last start, the former one stays valid until `grace_until_ms`, a Unix time.
     ///
     /// # Errors
     /// If the `aclfile` or the folder cannot be used.
     pub fn read(
         config: &Config,
-        password: Option<&str>,
-        has_users_file: bool,
-    ) -> Result<FileContents, String> {
-        FileContents::read_all(config, [password.map(str::to_owned), None], None, has_users_file)
-    }
-
-    /// Like `read`, with the passwords of clients and of nodes. If the first has changed since the last start, the former one stays valid
-    /// until `grace_until_ms`, a Unix time.
-    ///
-    /// # Errors
-    /// As `read`.
-    pub fn read_all(
-        config: &Config,
         passwords: [Option<String>; 2],
         grace_until_ms: Option<i64>,
         has_users_file: bool,
     ) -> Result<FileContents, String> {
-        let mut contents = FileContents::of(config, ListedUsers::read(config)?, passwords, has_users_file)?;
-        contents.lines.grace_until_ms = grace_until_ms;
-        Ok(contents)
-    }
-
-    pub(crate) fn of(
-        config: &Config,
-        listed: ListedUsers,
-        passwords: [Option<String>; 2],
-        has_users_file: bool,
-    ) -> Result<FileContents, String> {
+        let listed = ListedUsers::read(config)?;
         let (values, follows_files) =
             (config.values(), passwords.iter().any(Option::is_some) || has_users_file);
         let (dir, is_new) = (&values.dir, values.ha.enabled && !redoubt_consensus::has_record(&values.dir));
-        let mut files = NodeLines { has_acl_file: config.acl_file().is_some(), ..NodeLines::default() };
+        let mut files =
+            NodeLines { has_acl_file: config.acl_file().is_some(), grace_until_ms, ..NodeLines::default() };
         let unclaimed = lines::of_unclaimed_passwords(config, &passwords);
         files.configuration.lines =
             lines::of_settings(config).into_iter().chain(unclaimed).chain(listed.lines).collect();
-        let lowered_maxclients = lines::lowered_maxclients(config);
         for (item, password) in
             [AgreedItem::requirepass(), AgreedItem::masterauth()].into_iter().zip(passwords)
         {
@@ -102,11 +77,14 @@ impl FileContents {
         }
         if follows_files || values.ha.enabled {
             records::open_passwords(dir, &mut files, is_new);
-            files.earlier = earlier::of_folder(dir, &files);
+            let failed = |error| format!("{}: {error}", dir.display());
+            earlier::convert_outdated(dir, &files.configuration).map_err(failed)?;
             if is_new {
-                records::discard(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
+                records::discard(dir).map_err(failed)?;
             }
-            records::open_configuration(dir, &mut files.configuration, lowered_maxclients.as_deref());
+            earlier::convert_maxclients(dir, config, &files.configuration).map_err(failed)?;
+            files.earlier = records::known_before(dir, &files.configuration);
+            records::open_configuration(dir, &mut files.configuration);
             files.former = records::former_values(dir).filter(|_| values.ha.enabled);
         }
         Ok(FileContents {
@@ -114,7 +92,6 @@ impl FileContents {
             users: [listed.users, Vec::new()],
             follows_files,
             defaults: Arc::new(lines::defaults(config)),
-            lowered_maxclients,
             known: Agreement::default(),
         })
     }
@@ -123,10 +100,11 @@ impl FileContents {
     pub fn set_users_file(&mut self, dir: &Path, listed: ListedUsers) {
         match &mut self.lines.users_file {
             Some(file) => file.replace(listed.lines),
-            None => records::open_users_file(
-                dir,
-                self.lines.users_file.insert(FileLines { lines: listed.lines, read: None }),
-            ),
+            None => {
+                let file = self.lines.users_file.insert(FileLines { lines: listed.lines, read: None });
+                records::open_users_file(dir, file);
+                earlier::convert_users_record(dir, file);
+            }
         }
         (self.users[1], self.follows_files) = (listed.users, true);
     }
@@ -204,10 +182,10 @@ impl ServerFiles {
             self.contents.lock().known.graces.retain(|(former, _)| !digests.contains(former));
             return Ok(());
         };
-        let facts = node.ha.agreed().facts();
+        let facts = node.ha.view().facts.clone();
         for fact in facts.logins.iter() {
             if matches!(fact, LoginFact::Grace { digest, .. } if digests.contains(digest)) {
-                node.ha.agreed().commit_blocking(DeploymentEntry::RemoveLogin(fact.clone()))?;
+                node.ha.commit_blocking(DeploymentEntry::RemoveLogin(fact.clone()))?;
             }
         }
         Ok(())

@@ -1,6 +1,5 @@
 //! Makes the decision for a node from its deployment's facts, and commits what it proposes.
 
-use super::format_limit::{self, FORMAT_LIMIT};
 use super::lines::rules_of;
 use super::{FileContents, earlier, encryption, listed, records};
 use crate::FailoverContext;
@@ -18,6 +17,9 @@ use redoubt_locks::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
+
+/// The setting that holds the control format back. A stored value is that of an upgrade which has ended.
+const FORMAT_LIMIT: &str = "ha-control-format";
 
 /// The contents of this node's files, and how far its deployment knows them.
 #[derive(Default)]
@@ -49,10 +51,9 @@ impl NodeFiles {
     }
 }
 
-/// Before format 3 a rollback to bfea3006 is possible. That build does not update the records of the configuration, so its CONFIG
-/// REWRITE would pass for an edit.
+/// False while the deployment is founded: a founder cannot tell that all are there before the deployment has a primary.
 pub(crate) fn keeps_records(topology: &Topology) -> bool {
-    topology.format >= ControlFormat::V3
+    !topology.shards.is_empty()
 }
 
 fn agreement(facts: &DeploymentFacts) -> Agreement {
@@ -62,12 +63,9 @@ fn agreement(facts: &DeploymentFacts) -> Agreement {
     let graces = password_graces.clone().into_iter().collect();
     let mut agreed = Agreement { values: users.chain(settings).collect(), graces, ..Agreement::default() };
     facts.logins.iter().for_each(|fact| agreed.add_fact(fact.clone()));
-    if facts.is_typed() {
-        agreed.mark_deleted_users();
-    }
-    if format_limit::has_lapsed(facts) {
-        agreed.values.remove(&AgreedItem::Setting(FORMAT_LIMIT.into()));
-    }
+    agreed.mark_deleted_users();
+    let is_outdated = |limit: &String| limit.parse().is_ok_and(|limit: u8| limit < ControlFormat::NEWEST.0);
+    agreed.values.retain(|item, value| item.is_user() || item.name() != FORMAT_LIMIT || !is_outdated(value));
     agreed
 }
 
@@ -99,16 +97,13 @@ pub(crate) fn decide(
         node: context.files.node.load(Relaxed),
         members: &topology.members.keys().map(|node| node.0).collect(),
         membership: arrival(context, lines, topology),
-        // A founder cannot tell that all are there before the deployment has a primary.
-        keeps_records: keeps_records(topology) && !topology.shards.is_empty(),
+        keeps_records: keeps_records(topology),
         defaults,
         now_ms: redoubt_clock::unix_ms(),
         without: None,
     });
-    if facts.is_typed() {
-        decided.forget_removed_users(&agreed, Reconciliation::REMOVED_USERS_KEPT);
-        encryption::agree_if_used(&context.server.values().tls, lines, &mut decided);
-    }
+    decided.forget_removed_users(&agreed, Reconciliation::REMOVED_USERS_KEPT);
+    encryption::agree_if_used(&context.server.values().tls, lines, &mut decided);
     decided
 }
 
@@ -117,15 +112,12 @@ fn entries(facts: &DeploymentFacts, next: &Agreement) -> Vec<DeploymentEntry> {
     let (topology, steps) = (&facts.topology, agreement(facts).steps_to(next));
     let value = |(item, value): (AgreedItem, String)| match item {
         AgreedItem::Setting(name) => TopologyEntry::Set { name, value: Some(value) }.into(),
-        AgreedItem::User(name)
-            if facts.is_typed() && !value.is_empty() && !topology.users.contains_key(&name) =>
-        {
+        AgreedItem::User(name) if !value.is_empty() && !topology.users.contains_key(&name) => {
             DeploymentEntry::CreateUser(name, value, facts.user_deletions)
         }
-        AgreedItem::User(name) if topology.format >= ControlFormat::V3 => {
+        AgreedItem::User(name) => {
             TopologyEntry::EditUser { former: topology.users.get(&name).cloned(), name, rules: value }.into()
         }
-        AgreedItem::User(name) => TopologyEntry::User { name, rules: Some(value) }.into(),
     };
     let mut all = Vec::from_iter(steps.graces.iter().cloned().map(DeploymentEntry::AddLogin));
     // The deletions go last, because each makes the creations void that were decided before it.
@@ -136,7 +128,7 @@ fn entries(facts: &DeploymentFacts, next: &Agreement) -> Vec<DeploymentEntry> {
     // That password would then never end, so the grace comes once more.
     all.extend(steps.added.into_iter().chain(steps.graces).map(DeploymentEntry::AddLogin));
     for fact in steps.removed {
-        // Nodes of df047ffd store a grace in a field of its own.
+        // Control format 3 has stored a grace in a field of its own.
         if let LoginFact::Grace { digest, .. } = &fact
             && topology.password_graces.contains_key(digest)
         {
@@ -144,23 +136,9 @@ fn entries(facts: &DeploymentFacts, next: &Agreement) -> Vec<DeploymentEntry> {
         }
         all.push(DeploymentEntry::RemoveLogin(fact));
     }
+    // `earlier::add_told` has turned these into the facts above.
+    all.extend((!topology.file_users.is_empty()).then(|| Fact::FileUsers(BTreeSet::new()).into()));
     all
-}
-
-/// Returns the entry that tells nodes of df047ffd with an empty folder which users file the deployment has read. No such node is
-/// admitted from format 4 on, so the list is emptied then.
-fn told_lines(
-    lines: &NodeLines,
-    decided: &Reconciliation,
-    facts: &DeploymentFacts,
-) -> Option<DeploymentEntry> {
-    let file = lines.users_file.as_ref().filter(|file| !file.is_read() || !decided.edited.is_empty())?;
-    let told = file.lines.iter().filter(|_| !facts.is_typed());
-    let told = BTreeSet::from_iter(told.map(|(item, line)| format!("{} {}", item.name(), line.id)));
-    let topology = &facts.topology;
-    let is_news =
-        topology.format > ControlFormat::V1 && decided.next.offers.is_empty() && told != topology.file_users;
-    is_news.then(|| Fact::FileUsers(told).into())
 }
 
 /// True if an entry would change nothing. Nodes with the same files propose the same at the same time.
@@ -173,11 +151,9 @@ fn is_in_effect(entry: &DeploymentEntry, facts: &DeploymentFacts) -> bool {
         DeploymentEntry::Topology(
             TopologyEntry::User { name, rules: Some(rules) } | TopologyEntry::EditUser { name, rules, .. },
         )
-        | DeploymentEntry::CreateUser(name, rules, _) => facts
-            .topology
-            .users
-            .get(name)
-            .map_or(rules.is_empty() && facts.is_typed(), |known| known == rules),
+        | DeploymentEntry::CreateUser(name, rules, _) => {
+            facts.topology.users.get(name).map_or(rules.is_empty(), |known| known == rules)
+        }
         _ => false,
     }
 }
@@ -189,8 +165,8 @@ pub(crate) fn commit_all(context: &FailoverContext) -> Result<bool, String> {
     if decided.proposals.is_empty() && lines.is_recorded(keeps_records(&facts.topology)) {
         return Ok(false);
     }
-    for entry in entries(&facts, &decided.next).into_iter().chain(told_lines(&lines, &decided, &facts)) {
-        let latest = context.ha.agreed().facts();
+    for entry in entries(&facts, &decided.next) {
+        let latest = context.ha.view().facts.clone();
         // The edit that has begun a grace may have gone on since this decision. Only the grace would end the former password then.
         let default = AgreedItem::default_user();
         if matches!(entry, DeploymentEntry::RemoveLogin(LoginFact::Grace { .. }))
@@ -199,7 +175,7 @@ pub(crate) fn commit_all(context: &FailoverContext) -> Result<bool, String> {
             continue;
         }
         if !is_in_effect(&entry, &latest) {
-            context.ha.agreed().commit_blocking(entry)?;
+            context.ha.commit_blocking(entry)?;
         }
     }
     // The next decision is to start from all of that.

@@ -1,16 +1,17 @@
-//! The files in a server's folder that tell which lines it has read. They have the format of df047ffd, so that a rollback finds them.
+//! The files in a server's folder that tell which lines it has read. `earlier` converts their older forms.
 //!
 //! | File | Each line |
 //! |---|---|
 //! | `settings-read`, `acl-read`, `users-read` | a name, and the ids of its line in the configuration, the `aclfile` or the users file |
 //! | `passwords-read`, `node-passwords-read` | the digest of a password of the clients' or the nodes' password file, and whether it is the present one |
-//! | `lines-known` | on a single server, the facts that a deployment keeps in its Raft log |
+//! | `lines-known` | the facts that a deployment keeps in its Raft log: those of a single server, or those that `earlier` has converted |
 //! | `values-brought` | a user or a setting of the deployment that the node has left, until the next one has it |
 
 use super::FileContents;
-use super::lines::MAXCLIENTS;
 use crate::admission::key::hex;
-use redoubt_agreement::{ABSENT, AgreedItem, Agreement, FileLines, FormerValues, NodeLines, passwords};
+use redoubt_agreement::{
+    ABSENT, AgreedItem, Agreement, FileLines, FormerValues, KnownLine, LineSource, NodeLines, passwords,
+};
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
@@ -21,15 +22,15 @@ pub(crate) const ACL_READ: &str = "acl-read";
 pub(crate) const USERS_READ: &str = "users-read";
 pub(crate) const PASSWORDS_READ: &str = "passwords-read";
 const NODE_PASSWORDS_READ: &str = "node-passwords-read";
-const LINES_KNOWN: &str = "lines-known";
+pub(super) const LINES_KNOWN: &str = "lines-known";
 const VALUES_BROUGHT: &str = "values-brought";
 /// The first line of that file if the node brings slots.
 const BRINGS_SLOTS: &str = "slots";
 
 /// In `passwords-read`, in place of the end of a grace: the file has this password now.
 pub(crate) const PRESENT: i64 = i64::MAX;
-/// The start of the line for the default user. Each record has one, and bfea3006 skips it because it has no blank.
-const DEFAULT_LINE: &str = "default=";
+/// The start of the line for the default user. Each record has one.
+pub(super) const DEFAULT_LINE: &str = "default=";
 const DEFAULT: &str = "default";
 
 /// Texts by the name of a user or a setting, or by the digest of a password.
@@ -38,7 +39,7 @@ pub(crate) type ByName = BTreeMap<String, String>;
 /// Makes a setting or a user of a name.
 type ItemKind = fn(String) -> AgreedItem;
 
-/// Parses the lines of a record. Nodes of bfea3006 tell the deployment names without digests.
+/// Parses the lines of a record. A name alone gets an empty text.
 pub(super) fn parse<'l>(lines: impl Iterator<Item = &'l str>) -> ByName {
     let of_default = |line: &'l str| Some((DEFAULT, line.strip_prefix(DEFAULT_LINE)?));
     let pairs = lines.filter(|line| *line != DEFAULT_LINE);
@@ -51,11 +52,15 @@ pub(crate) fn read(path: &Path) -> Option<ByName> {
 }
 
 /// Writes a record, or logs why that is not possible.
-pub(crate) fn write(path: &Path, record: &ByName) {
+pub(super) fn write(path: &Path, record: &ByName) {
+    write_text(path, &text_of(record));
+}
+
+pub(super) fn text_of(record: &ByName) -> String {
     let others =
         record.iter().filter(|(name, _)| *name != DEFAULT).map(|(name, ids)| format!("{name} {ids}\n"));
     let default = format!("{DEFAULT_LINE}{}\n", record.get(DEFAULT).map_or("", |ids| ids));
-    write_text(path, &String::from_iter(others.chain([default])));
+    String::from_iter(others.chain([default]))
 }
 
 fn write_text(path: &Path, text: &str) {
@@ -65,7 +70,7 @@ fn write_text(path: &Path, text: &str) {
 }
 
 /// Replaces a file in one step, unless it has this text: the lines that a torn record lacks would count as edits.
-fn replace(path: &Path, text: &str) -> std::io::Result<()> {
+pub(super) fn replace(path: &Path, text: &str) -> std::io::Result<()> {
     if std::fs::read(path).is_ok_and(|known| known == text.as_bytes()) {
         return Ok(());
     }
@@ -95,28 +100,12 @@ fn open(dir: &Path, file: &mut FileLines, records: &[(&str, ItemKind)]) {
     file.read = Some(all);
 }
 
-/// Gives the configuration its records. An earlier release has recorded `lowered_maxclients` in place of that setting's line.
-pub(super) fn open_configuration(dir: &Path, file: &mut FileLines, lowered_maxclients: Option<&str>) {
+pub(super) fn open_configuration(dir: &Path, file: &mut FileLines) {
     open(dir, file, &[(SETTINGS_READ, AgreedItem::Setting), (ACL_READ, AgreedItem::User)]);
-    let item = AgreedItem::Setting(MAXCLIENTS.into());
-    if let Some((read, lowered)) = file.read.as_mut().zip(lowered_maxclients)
-        && read.get(&item).is_some_and(|ids| *ids == [lowered])
-    {
-        read.remove(&item);
-        read.extend(file.lines.get(&item).map(|line| (item, vec![line.id.clone()])));
-    }
 }
 
 pub(super) fn open_users_file(dir: &Path, file: &mut FileLines) {
     open(dir, file, &[(USERS_READ, AgreedItem::User)]);
-    // A record of bfea3006 leaves the default user out.
-    let text = std::fs::read_to_string(dir.join(USERS_READ)).unwrap_or_default();
-    let has_default = text.lines().any(|line| line.starts_with(DEFAULT_LINE) && !line.contains(' '));
-    if let Some((read, line)) =
-        file.read.as_mut().zip(file.lines.get(&AgreedItem::default_user())).filter(|_| !has_default)
-    {
-        read.insert(AgreedItem::default_user(), vec![line.id.clone()]);
-    }
 }
 
 /// Returns the settings that can have a password file, each with the name of its record.
@@ -160,24 +149,10 @@ pub(super) fn store(dir: &Path, contents: &FileContents) {
         let read = file.read.as_ref()?.iter().filter(|(item, _)| item.is_user() == of_users);
         Some(ByName::from_iter(read.map(|(item, ids)| (item.name().to_owned(), ids.join(",")))))
     };
-    let mut settings = record(&files.configuration, false);
-    let passwords = files.password_file.as_ref().and_then(|file| record(file, false));
-    let mut present = Vec::new();
+    let settings = record(&files.configuration, false);
+    let passwords = files.password_file.as_ref().and_then(|file| record(file, false)).unwrap_or_default();
     for (item, name) in password_records() {
-        let own = passwords.as_ref().and_then(|read| read.get(item.name()));
-        own.inspect(|id| store_password(&dir.join(name), id));
-        present.extend(own);
-        // Earlier releases take that password for a line of the configuration, unless that has one. After a rollback it must be no edit.
-        // They do not know `REDOUBT_NODE_PASSWORD`, so their `masterauth` may be either of the two passwords.
-        if let Some(settings) = settings.as_mut() {
-            let has_line = |ids: &String| ids.split(',').all(|id| id != ABSENT && id != passwords::NONE);
-            if !settings.get(item.name()).is_some_and(has_line) {
-                present.iter().for_each(|id| add_id(settings, item.name(), id));
-            }
-        }
-    }
-    if let Some((settings, id)) = settings.as_mut().zip(contents.lowered_maxclients.as_ref()) {
-        add_id(settings, MAXCLIENTS, id);
+        passwords.get(item.name()).inspect(|id| store_password(&dir.join(name), id));
     }
     let users = files.users_file.as_ref().and_then(|file| record(file, true));
     for (name, record) in
@@ -188,14 +163,6 @@ pub(super) fn store(dir: &Path, contents: &FileContents) {
     if files.former.is_none() && std::fs::remove_file(dir.join(VALUES_BROUGHT)).is_ok() {
         // If it returned after a crash, it would only fill what is still not agreed.
         drop(redoubt_fsync::sync_folder(dir));
-    }
-}
-
-/// Lets a record name a further line that a start may find.
-fn add_id(record: &mut ByName, name: &str, id: &str) {
-    let ids = record.entry(name.to_owned()).or_insert_with(|| ABSENT.to_owned());
-    if !ids.contains(id) {
-        *ids = format!("{ids},{id}");
     }
 }
 
@@ -215,8 +182,43 @@ pub(super) fn known_lines(dir: &Path) -> Agreement {
     known
 }
 
+/// Returns the lines that a folder tells of. They count for each item until the deployment knows a line of it.
+pub(super) fn known_before(dir: &Path, configuration: &FileLines) -> Agreement {
+    let mut known = Agreement::default();
+    if let (Some(present), former) = passwords(&dir.join(PASSWORDS_READ))
+        && !former.is_empty()
+    {
+        let (item, default) = (AgreedItem::requirepass(), AgreedItem::default_user());
+        former.iter().for_each(|id| add_line(&mut known, &item, (0, LineSource::PasswordFile, id)));
+        add_line(&mut known, &item, (1, LineSource::PasswordFile, &present));
+        let is_later = |rules: &str| passwords::of(rules).iter().all(|password| !former.contains(password));
+        if let Some(line) = configuration.lines.get(&default).filter(|line| is_later(&line.value)) {
+            add_line(&mut known, &default, (2, LineSource::Saved, &line.id));
+        }
+    }
+    known.lines.extend(known_lines(dir).lines);
+    known
+}
+
+pub(super) fn add_line(
+    known: &mut Agreement,
+    item: &AgreedItem,
+    (version, source, id): (u64, LineSource, &str),
+) {
+    known.lines.entry(item.clone()).or_default().insert(KnownLine {
+        version,
+        source,
+        saver: 0,
+        id: id.into(),
+    });
+}
+
+pub(super) fn notes_of(known: &Agreement) -> String {
+    String::from_iter(known.notes().into_iter().map(|note| note + "\n"))
+}
+
 pub(super) fn store_known_lines(dir: &Path, known: &Agreement) {
-    write_text(&dir.join(LINES_KNOWN), &String::from_iter(known.notes().into_iter().map(|note| note + "\n")));
+    write_text(&dir.join(LINES_KNOWN), &notes_of(known));
 }
 
 pub(super) fn former_values(dir: &Path) -> Option<FormerValues> {

@@ -2,7 +2,6 @@
 
 use crate::FailoverContext;
 use crate::network::peers::HaRaftGroup;
-use redoubt_config::Config;
 use redoubt_ha::entry::TopologyEntry;
 use redoubt_ha::topology::Topology;
 use redoubt_ha::topology::{ACKS, MIN_REPLICAS};
@@ -45,11 +44,11 @@ pub(crate) fn take_over(context: &Arc<FailoverContext>, topology: &Topology) {
 }
 
 /// Commits the first settings of a new deployment, once it has a leader.
-async fn begin_with(driver: HaRaftGroup, settings: Vec<(String, String)>) {
+async fn begin_with(group: HaRaftGroup, ha: redoubt_node::Ha, settings: Vec<(String, String)>) {
     let end = Instant::now() + PATIENCE;
     for (name, value) in settings {
         let entry = TopologyEntry::Set { name, value: Some(value) }.into();
-        while let Err(error) = driver.propose_anywhere(&entry).await {
+        while let Err(error) = crate::driver::propose_through_leader(&group, &ha, &entry).await {
             if Instant::now() > end {
                 return tracing::warn!(
                     "The new deployment begins with a default instead of this node's setting; CONFIG SET changes it: {error}"
@@ -61,7 +60,8 @@ async fn begin_with(driver: HaRaftGroup, settings: Vec<(String, String)>) {
 }
 
 /// Proposes the first settings of a new deployment: the replicated settings of the node that bootstrapped it.
-pub(crate) fn begin(config: &Config, group: &HaRaftGroup) {
+pub(crate) fn begin(context: &FailoverContext, group: &HaRaftGroup) {
+    let config = context.server.config.read();
     let value = |name: &str| config.get(&[name]).into_iter().next().map(|(_, value)| value);
     let min_replicas = value(MIN_REPLICAS).filter(|value| value != "0").unwrap_or_else(|| "auto".into());
     let mut first = vec![(MIN_REPLICAS.to_owned(), min_replicas)];
@@ -74,5 +74,5 @@ pub(crate) fn begin(config: &Config, group: &HaRaftGroup) {
     if let Some(source) = value(FOLLOW).filter(|value| !value.is_empty()) {
         first.push((FOLLOW.to_owned(), source));
     }
-    tokio::spawn(begin_with(group.clone(), first));
+    tokio::spawn(begin_with(group.clone(), context.ha.clone(), first));
 }

@@ -83,7 +83,24 @@ impl DataPlaneEvents {
         let stored = context.ha.stored.lock().clone();
         let receiving = std::mem::take(&mut *self.receiving.lock()).into_iter().collect();
         let slow = self.commit.with_holdups(|holdups| holdups.slow().collect());
-        DataReport { done, drained, resync, position, shard, writer, stored, progress, receiving, slow }
+        let (server, epoch_start) = (&context.server, replication.epoch_start());
+        // The limit may change when this node takes over.
+        let memory_limit =
+            epoch_start.map(|_| server.memory.taken_over().unwrap_or_else(|| server.values().maxmemory));
+        DataReport {
+            done,
+            drained,
+            resync,
+            position,
+            shard,
+            writer,
+            stored,
+            progress,
+            receiving,
+            slow,
+            epoch_start,
+            memory_limit,
+        }
     }
 
     /// Lets time count against replicas that are behind others, and wakes the driver for each verdict.

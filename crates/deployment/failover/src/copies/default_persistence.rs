@@ -11,7 +11,6 @@ const MARK: &str = "appendonly.default";
 ///
 /// # Errors
 /// A text for the operator, when the folder cannot be read or written.
-#[doc(hidden)]
 pub fn choose_persistence(config: &mut Config) -> Result<(), String> {
     let values = config.values();
     if !values.ha.enabled || values.ha.is_witness || config.is_named("appendonly") {

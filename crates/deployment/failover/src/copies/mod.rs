@@ -9,4 +9,3 @@ pub(crate) mod damage;
 pub(crate) mod data;
 pub(crate) mod default_persistence;
 pub mod key_use;
-pub(crate) mod primary_limit;

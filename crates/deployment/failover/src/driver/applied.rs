@@ -3,7 +3,7 @@
 use super::{HaDriver, ResetReason};
 use redoubt_config::host_and_port;
 use redoubt_consensus::{Applied, Inbox};
-use redoubt_ha::node::HaInput;
+use redoubt_ha::node::NodeInput;
 use redoubt_ha::{DeploymentFacts, Process};
 use std::sync::atomic::Ordering::Release;
 
@@ -32,10 +32,8 @@ impl HaDriver {
             return;
         }
         let topology = &*applied.facts.topology;
-        self.ha().agreed().show(&applied.facts);
-        self.shown.note_change(self.node.me(), self.node.topology(), &applied.facts, &self.context.causes);
+        self.shown.note_change(self.node.me(), self.node.topology(), &applied.facts);
         crate::reports::events::log_facts(self.node.topology(), topology);
-        self.group.set_format(topology.format);
         if topology.slots != self.node.topology().slots {
             // Something has come of what was proposed.
             self.claimed = None;
@@ -69,7 +67,7 @@ impl HaDriver {
                 self.context.server.replication.primary_is_at((id, shard.epoch), host, port);
             }
         }
-        self.step(HaInput::Applied(applied.facts)).await;
+        self.step(NodeInput::Applied(applied.facts)).await;
         let listed = self.node.topology().members.get(&me).map(|member| member.incarnation);
         if let Some(later) = listed.filter(|listed| *listed > self.node.me().incarnation)
             && self.persist_incarnation(later.next()).await

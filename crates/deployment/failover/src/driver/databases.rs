@@ -37,14 +37,16 @@ impl HaDriver {
         let (own, filled) = (context.server.values().databases, keyspace.used_databases());
         // The keys of a copy that is not in sync may have been deleted long ago.
         let is_in_sync = topology.shard_of(me.node).is_some_and(|(_, shard)| shard.is_in_sync(me));
-        self.node.update_report(|report| report.used_databases = is_in_sync.then_some(filled));
+        self.node.set_used_databases(is_in_sync.then_some(filled));
         let now = redoubt_consensus::now();
         let recent = self.node.heard().values().filter(|heard| now.since(heard.at) <= self.timing.lease);
-        let used =
-            recent.filter_map(|heard| self.node.report_of(heard.process)?.used_databases).max().unwrap_or(0);
+        let used = recent
+            .filter_map(|heard| self.node.heartbeat_of(heard.process)?.used_databases)
+            .max()
+            .unwrap_or(0);
         tell_databases(&context, &self.group, filled, used);
 
-        // Before format 4 only the handshake tells the number of a member.
+        // The handshake tells the number of a member before its entry is committed.
         let count_of =
             |node: &NodeId| facts.databases.get(node).copied().or_else(|| self.group.databases_of(*node));
         let others = topology.members.keys().filter(|node| **node != me.node && !topology.is_witness(**node));
@@ -59,7 +61,7 @@ impl HaDriver {
         keyspace.offer_databases(smallest.max(state.kept));
 
         let is_member = topology.is_current(me) && !topology.is_witness(me.node);
-        let is_news = facts.is_typed() && is_member && facts.databases.get(&me.node) != Some(&own);
+        let is_news = is_member && facts.databases.get(&me.node) != Some(&own);
         if is_news && state.proposal.as_ref().is_none_or(JoinHandle::is_finished) {
             self.databases.proposal = Some(self.propose_anywhere(DeploymentEntry::Databases(me.node, own)));
         }

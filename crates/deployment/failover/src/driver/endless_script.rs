@@ -14,7 +14,7 @@ impl HaDriver {
                 let run = server.scripts.longest_run(true);
                 // A rewrite waits for the script while other clients go on writing. Once no new base file fits, the disk stays full.
                 // The estimate of that wavers, so the first alarm holds until the script ends.
-                let is_long = run > server.further_values().busy_reply_threshold;
+                let is_long = run > server.values().busy_reply_threshold;
                 run > limit || (is_long && (self.has_overdue_script || server.is_rewrite_urgent()))
             }),
         };
@@ -26,7 +26,7 @@ impl HaDriver {
             }
             return TimeSpan(0);
         }
-        let may_fail_over = view.may_fail_over(None);
+        let may_fail_over = view.has_successor(None);
         match &may_fail_over {
             Ok(()) if is_new => {
                 tracing::warn!("A script does not end: another node takes over without its writes")

@@ -9,8 +9,7 @@ use std::sync::atomic::Ordering::Acquire;
 impl HaDriver {
     /// Tells the node the outcomes of its recent work.
     pub(super) fn sample_health(&mut self) {
-        let mut signs = HealthSigns::default();
-        signs.clock_stepped = self.follow_system_clock();
+        let mut signs = HealthSigns { clock_stepped: self.follow_system_clock(), ..HealthSigns::default() };
         let server = &self.context.server;
         self.self_test.advance(&server.values().dir, self.has_role_on_hung_disk());
         let failure = self.self_test.failure();
@@ -80,9 +79,10 @@ impl HaDriver {
     }
 
     /// Publishes the verdicts, and logs those that have changed. A long command is too common for a line, and clocks have their own.
-    pub(super) fn publish_fitness(&self) {
+    pub(super) fn publish_fitness(&mut self) {
         let ailing = self.node.ailing_members(redoubt_consensus::now());
-        let before = self.ha().show_fitness(ailing.clone());
+        let before = std::mem::replace(&mut self.shown.ailing, ailing.clone());
+        self.shown.may_differ |= before != ailing;
         let stood_down = ailing.iter().filter(|(_, fitness)| fitness.is_stood_down);
         self.context.server.replication.set_stood_down(stood_down.map(|(node, _)| *node).collect());
         self.spare_writes_a_hung_snapshot(ailing.get(&self.node.me().node));

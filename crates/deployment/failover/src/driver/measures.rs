@@ -3,7 +3,6 @@
 
 use crate::driver::HaDriver;
 use crate::reports::outage::{OutageCause, OutageFacts};
-use redoubt_ha::ControlFormat;
 use redoubt_ha::controller::{SparePolicy, SpreadPolicy};
 use redoubt_ha::stored_copy::PersistenceKind;
 use redoubt_ha::topology::Shard;
@@ -19,10 +18,8 @@ impl HaDriver {
     /// Passes on the settings that may change while the node runs.
     pub(crate) fn follow_settings(&mut self) {
         let values = self.context.server.values();
-        self.node.set_max_format(ControlFormat(values.ha.control_format));
         let are_names_fresh = self.ha().last_arrival.lock().elapsed() >= values.ha.dns_cache;
-        let rebalances = self.context.server.further_values().always_rebalances
-            || values.ha.cluster.rebalances_in(self.ha().view().topology.shard_count());
+        let rebalances = values.ha.cluster.rebalances_in(self.ha().view().topology.shard_count());
         self.node.set_spread_policy(SpreadPolicy {
             moves_replicas: values.ha.cluster.moves_replicas,
             moves_primaries: rebalances && are_names_fresh,

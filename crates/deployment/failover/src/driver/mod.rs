@@ -11,13 +11,14 @@ mod follow_address;
 mod founding;
 mod manual_cluster;
 mod measures;
+mod proposals;
 mod publish_view;
 mod requests;
 mod self_test;
 mod watchdog;
 
 pub(crate) use databases::tell_databases;
-pub(crate) use requests::DriverRequests;
+pub(crate) use proposals::propose_through_leader;
 
 use crate::FailoverContext;
 use crate::admission::key;
@@ -38,14 +39,10 @@ use redoubt_engine::admission::situation::Situation;
 use redoubt_engine::client::Mail;
 use redoubt_ha::group::GroupStep;
 use redoubt_ha::message::ControlMessage;
-use redoubt_ha::node::{
-    DataOrder, HaInput, HaNode, LocalStatus, MessageSender, NodeEffect, NodeInput, NodeSetup,
-};
+use redoubt_ha::node::{DataOrder, HaNode, LocalStatus, MessageSender, NodeEffect, NodeInput, NodeSetup};
 use redoubt_ha::quorum_loss::Survivors;
 use redoubt_ha::topology::SlotAssignment;
-use redoubt_ha::{
-    DeploymentEntry, DeploymentFacts, Incarnation, NodeId, NodeMessage, SafetyRules, TimeSpan, Timing,
-};
+use redoubt_ha::{DeploymentFacts, Incarnation, NodeId, SafetyRules, TimeSpan, Timing};
 use redoubt_node::Ha;
 use redoubt_node::Invitation;
 use redoubt_node::view::is_covered;
@@ -241,7 +238,7 @@ impl HaDriver {
         mut self,
         mut inbox: Inbox<DeploymentFacts>,
         stored: Option<redoubt_consensus::Applied<DeploymentFacts>>,
-        requests: &mut DriverRequests,
+        requests: &mut tokio::sync::mpsc::UnboundedReceiver<redoubt_node::Request>,
     ) -> Option<(PreviousNode, ResetReason)> {
         let [half, idle] = [self.timing.heartbeat.part(1, 2), self.timing.idle_heartbeat()]
             .map(|span| std::time::Duration::from_micros(span.0));
@@ -268,8 +265,7 @@ impl HaDriver {
                     let standing = inbox.standing.borrow_and_update().clone();
                     self.on_standing(standing).await;
                 }
-                Some(request) = requests.others.recv() => self.on_request(request).await,
-                Some((entry, done)) = requests.entries.recv() => self.settle(entry, done),
+                Some(request) = requests.recv() => self.on_request(request).await,
                 () = ticks.tick(period) => self.tick().await,
             }
             self.group.set_idle(self.is_idle());
@@ -471,11 +467,6 @@ impl HaDriver {
 
     async fn report_data_events(&mut self) {
         let report = self.data_events.report(&self.context, &self.group);
-        let server = &self.context.server;
-        let start = server.replication.epoch_start();
-        // The limit may change when this node takes over.
-        let limit = start.map(|_| server.memory.taken_over().unwrap_or_else(|| server.values().maxmemory));
-        self.node.update_report(|own| (own.epoch_start, own.memory_limit) = (start, limit));
         self.step(NodeInput::DataReport(report)).await;
     }
 
@@ -513,9 +504,9 @@ impl HaDriver {
         }
         let sender =
             MessageSender { node: NodeId(from.node), address: from.address, deployment: from.cluster };
-        match redoubt_consensus::decode_node_message(bytes) {
+        match redoubt_consensus::decode_message(bytes) {
             Ok(message) => {
-                self.step(HaInput::Message(sender, message)).await;
+                self.step(NodeInput::Message(sender, message)).await;
                 self.follow_primary_limit(NodeId(from.node));
             }
             Err(error) => {
@@ -528,26 +519,15 @@ impl HaDriver {
     /// Takes the memory limit of a node that has just sent a message, if this one follows it.
     fn follow_primary_limit(&self, sender: NodeId) {
         let primary = self.node.agent().follows().filter(|(primary, _)| primary.node == sender);
-        if let Some(limit) = primary.and_then(|(primary, _)| self.node.report_of(primary)?.memory_limit) {
+        if let Some(limit) = primary.and_then(|(primary, _)| self.node.heartbeat_of(primary)?.memory_limit) {
             self.context.server.memory.note_primary_limit(limit);
         }
     }
 
-    pub(crate) fn propose_anywhere(&self, entry: impl Into<DeploymentEntry>) -> JoinHandle<()> {
-        let (group, entry) = (self.group.clone(), entry.into());
-        tokio::spawn(async move {
-            // What comes of it is seen when it is applied; what is lost is proposed again.
-            if let Err(error) = group.propose_anywhere(&entry).await {
-                // The entry may have a key or the digest of a password.
-                tracing::debug!("An entry was not proposed: {error}");
-            }
-        })
-    }
-
-    async fn step(&mut self, input: impl Into<HaInput>) {
+    async fn step(&mut self, input: NodeInput) {
         self.follow_address();
         let mut effects = Vec::new();
-        self.node.handle(redoubt_consensus::now(), input.into(), &mut effects);
+        self.node.step(redoubt_consensus::now(), input, &mut effects);
         self.carry_out(effects).await;
     }
 
@@ -568,27 +548,25 @@ impl HaDriver {
                     if self.promise.keep(&self.group, promised).await {
                         addresses
                             .iter()
-                            .for_each(|address| self.send_to(address, &ControlMessage::Hello(hello).into()));
+                            .for_each(|address| self.send_to(address, &ControlMessage::Hello(hello)));
                     }
                 }
                 NodeEffect::InitialiseRaft(addresses) => {
                     if peers::initialise(&self.group, addresses).await {
-                        settings::begin(&self.context.server.config.read(), &self.group);
+                        settings::begin(&self.context, &self.group);
                     }
                 }
                 effect => self.carry_out_at_once(effect),
             }
         }
-        let outbox = self.node.take_outbox();
-        outbox.proposals.into_iter().for_each(|entry| self.propose(entry));
-        outbox.messages.iter().for_each(|(nodes, message)| self.send(nodes, message));
     }
 
     fn carry_out_at_once(&mut self, effect: NodeEffect) {
         match effect {
-            NodeEffect::Send(nodes, message) => self.send(&nodes, &self.node.outgoing(message)),
-            NodeEffect::SendToAddress(address, message) => self.send_to(&address, &message.into()),
-            NodeEffect::Propose(entry) => self.propose(entry.into()),
+            NodeEffect::Send(nodes, message) => self.send(&nodes, &message),
+            NodeEffect::SendToAddress(address, message) => self.send_to(&address, &message),
+            NodeEffect::Propose(entry) => self.propose(entry),
+            NodeEffect::SwitchFormat => self.switch_format(),
             NodeEffect::ChangeMembership(step) => self.change_membership(step),
             NodeEffect::TransferLeadership(to) => self.transfer(to),
             NodeEffect::Order(number, order) => self.order(number, order),
@@ -667,28 +645,18 @@ impl HaDriver {
         outcome.is_ok()
     }
 
-    fn send(&self, nodes: &[NodeId], message: &NodeMessage) {
-        match redoubt_consensus::encode_node_message(message, self.node.topology().format) {
+    fn send(&self, nodes: &[NodeId], message: &ControlMessage) {
+        match redoubt_consensus::encode_message(message) {
             Ok(bytes) => nodes.iter().for_each(|node| self.group.control(*node, bytes.clone())),
             Err(error) => tracing::error!("A message to other nodes could not be written: {error}"),
         }
     }
 
-    fn send_to(&self, address: &str, message: &NodeMessage) {
-        match redoubt_consensus::encode_node_message(message, self.node.topology().format) {
+    fn send_to(&self, address: &str, message: &ControlMessage) {
+        match redoubt_consensus::encode_message(message) {
             Ok(bytes) => self.group.control_to(address, bytes),
             Err(error) => tracing::error!("A message to other nodes could not be written: {error}"),
         }
-    }
-
-    fn propose(&self, entry: DeploymentEntry) {
-        let group = self.group.clone();
-        tokio::spawn(async move {
-            // What comes of it is seen when it is applied; what is lost is proposed again.
-            if let Err(error) = group.propose(&entry).await {
-                tracing::debug!("{entry:?} was not proposed: {error}");
-            }
-        });
     }
 
     fn transfer(&self, to: NodeId) {

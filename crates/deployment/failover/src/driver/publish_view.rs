@@ -41,7 +41,7 @@ impl HaDriver {
         let slow = self.node.slow_replicas();
         let LastPublished { failover, failovers, unplanned, .. } = self.shown;
         let old = self.ha().view();
-        let same = Arc::ptr_eq(&old.topology, topology)
+        let same = Arc::ptr_eq(&old.facts, self.node.facts()) && old.ailing == self.shown.ailing
             && (old.role, old.is_cut_off, old.me) == (role, is_cut_off, me)
             && (old.cluster, old.failover, old.awaits_first_sync) == (cluster, failover, awaits_first_sync)
             && old.cannot_follow == cannot_follow && old.slow == slow
@@ -64,7 +64,9 @@ impl HaDriver {
             me,
             own: Some(self.node.agent().announcement().clone()),
             cluster,
+            facts: Arc::clone(self.node.facts()),
             topology: Arc::clone(topology),
+            ailing: self.shown.ailing.clone(),
             role,
             standing: standing.clone(),
             is_cut_off,

@@ -1,33 +1,21 @@
 //! Carries out the requests that the rest of the server sends to the driver.
 
+use super::proposals::{Committed, propose_through_leader};
 use super::{HaDriver, ResetReason};
 use crate::network::peers::HaRaftGroup;
-use redoubt_consensus::{Facts, ProposeError};
+use redoubt_consensus::ProposeError;
+use redoubt_ha::DeploymentEntry;
 use redoubt_ha::entry::{TopologyEntry, VoidReason};
 use redoubt_ha::node;
-use redoubt_ha::{DeploymentEntry, DeploymentFacts};
 use redoubt_node::{Done, Ha, Request};
 use std::time::{Duration, Instant};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::oneshot;
 
 /// The pause between two proposals of an entry during an election.
 const PROPOSE_AGAIN: Duration = Duration::from_millis(10);
 
 /// The channel for the index of a committed entry.
 type IndexAnswer = oneshot::Sender<Result<u64, String>>;
-
-/// The queues in which the rest of the server asks the driver.
-pub(crate) struct DriverRequests {
-    pub(super) entries: mpsc::UnboundedReceiver<(DeploymentEntry, IndexAnswer)>,
-    pub(super) others: mpsc::UnboundedReceiver<Request>,
-}
-
-impl DriverRequests {
-    /// Returns the queues to the first caller.
-    pub(crate) fn take(ha: &Ha) -> Option<DriverRequests> {
-        Some(DriverRequests { entries: ha.agreed().take_entries()?, others: ha.pending.lock().take()? })
-    }
-}
 
 impl HaDriver {
     pub(super) async fn on_request(&mut self, request: Request) {
@@ -60,7 +48,7 @@ impl HaDriver {
                 return self.decide(TopologyEntry::Set { name, value }, done);
             }
             Request::Decide { entry, done } => return self.decide(entry, done),
-            Request::Settle { entry, done } => return self.settle(entry.into(), done),
+            Request::Settle { entry, done } => return self.settle(entry, done),
             Request::BeginAnew { done } => {
                 if self.node.topology().members.contains_key(&self.node.me().node) {
                     return answer(done, Err("this node is still a member".into()));
@@ -80,7 +68,7 @@ impl HaDriver {
     }
 
     /// Commits an entry, even if it changes nothing, and answers with its index.
-    pub(super) fn settle(&self, entry: DeploymentEntry, done: IndexAnswer) {
+    fn settle(&self, entry: DeploymentEntry, done: IndexAnswer) {
         let (group, ha) = (self.group.clone(), self.ha().clone());
         tokio::spawn(async move {
             let outcome = match propose_patiently(&group, &ha, &entry).await {
@@ -119,10 +107,10 @@ async fn propose_patiently(
     group: &HaRaftGroup,
     ha: &Ha,
     entry: &DeploymentEntry,
-) -> Result<(u64, <DeploymentFacts as Facts>::Outcome), ProposeError> {
+) -> Result<Committed, ProposeError> {
     let end = Instant::now() + ha.view().timing.handover.times(2).into();
     loop {
-        match group.propose_anywhere(entry).await {
+        match propose_through_leader(group, ha, entry).await {
             Err(ProposeError::NotLeader(_)) if Instant::now() < end && !ha.view().is_cut_off => {}
             outcome => return outcome,
         }

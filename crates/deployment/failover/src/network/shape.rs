@@ -8,8 +8,7 @@ pub(crate) fn shape(values: &Values) -> Vec<(String, String)> {
     vec![("cluster-enabled".into(), if values.ha.cluster.enabled { "yes" } else { "no" }.into())]
 }
 
-/// True if this node would take the keys of all shards for its own. Members of an earlier release admit such a node, and so do others
-/// with the same mistake.
+/// True if this node would take the keys of all shards for its own. Members with the same mistake admit such a node.
 pub(crate) fn has_wrong_mode(values: &Values, topology: &Topology) -> bool {
     !values.ha.cluster.enabled && (topology.shards.len() > 1 || topology.shard_count() > 1)
 }

@@ -2,7 +2,6 @@
 //! for writes that may be lost.
 
 pub(crate) mod events;
-#[doc(hidden)]
 pub mod losses;
 pub(crate) mod outage;
 pub(crate) mod published;

@@ -4,8 +4,9 @@ use crate::reports::events::name;
 use redoubt_clock::unix_ms;
 use redoubt_ha::event::FailoverCause;
 use redoubt_ha::topology::Topology;
-use redoubt_ha::{DeploymentFacts, EpochCause, NodeId, Process, Time};
+use redoubt_ha::{DeploymentFacts, EpochCause, MemberFitness, NodeId, Process, Time};
 use redoubt_node::view::{Failover, Role};
+use std::collections::BTreeMap;
 
 /// The role that the failover driver last published in its `View`, and when, with facts that the node's state machine
 /// does not keep, such as past failovers.
@@ -17,6 +18,8 @@ pub(crate) struct LastPublished {
     pub(crate) at: Option<Time>,
     /// True if something other than the role may need to be published again.
     pub(crate) may_differ: bool,
+    /// The members that were not fit at the last tick.
+    pub(crate) ailing: BTreeMap<NodeId, MemberFitness>,
     pub(crate) failover: Option<Failover>,
     pub(crate) failovers: u64,
     /// Number of failovers that no command had asked for.
@@ -27,23 +30,6 @@ pub(crate) struct LastPublished {
     pub(crate) is_there: bool,
 }
 
-/// The causes of those failovers in INFO that the released `Failover` has no variant for, by their time and new primary.
-#[derive(Default)]
-pub(crate) struct FailoverCauses(redoubt_locks::Mutex<std::collections::BTreeMap<(i64, NodeId), EpochCause>>);
-
-impl FailoverCauses {
-    fn note(&self, failover: &Failover, cause: EpochCause) {
-        if cause != EpochCause::Failover(failover.cause) {
-            self.0.lock().insert((failover.at_ms, failover.to), cause);
-        }
-    }
-
-    pub(crate) fn of(&self, failover: &Failover) -> EpochCause {
-        let noted = self.0.lock().get(&(failover.at_ms, failover.to)).copied();
-        noted.unwrap_or(EpochCause::Failover(failover.cause))
-    }
-}
-
 impl Default for LastPublished {
     fn default() -> LastPublished {
         LastPublished {
@@ -51,6 +37,7 @@ impl Default for LastPublished {
             awaits_first_sync: true,
             at: None,
             may_differ: true,
+            ailing: BTreeMap::new(),
             failover: None,
             failovers: 0,
             unplanned: 0,
@@ -66,13 +53,7 @@ impl LastPublished {
     }
 
     /// Notes a change of primary that this process saw, for INFO and the log.
-    pub(crate) fn note_change(
-        &mut self,
-        me: Process,
-        before: &Topology,
-        facts: &DeploymentFacts,
-        causes: &FailoverCauses,
-    ) {
+    pub(crate) fn note_change(&mut self, me: Process, before: &Topology, facts: &DeploymentFacts) {
         let after = &*facts.topology;
         self.may_differ = true;
         self.is_there |= after.is_current(me);
@@ -97,8 +78,7 @@ impl LastPublished {
             if old.is_some() {
                 self.failovers += 1;
                 self.unplanned += u64::from(shard.cause != FailoverCause::Planned);
-                let failover = Failover { at_ms: unix_ms(), from, to, cause: shard.cause, took_ms: None };
-                causes.note(&failover, cause);
+                let failover = Failover { at_ms: unix_ms(), from, to, cause, took_ms: None };
                 self.failover = Some(failover);
             }
         }
@@ -121,12 +101,11 @@ impl LastPublished {
 }
 
 /// Returns how long the old primary was silent before the failover was decided, milliseconds.
-fn silence_ms(cause: FailoverCause) -> u64 {
-    match cause {
-        FailoverCause::Silent(span) | FailoverCause::Stalled(span) | FailoverCause::Blocked(span) => {
-            span.0 / 1000
-        }
-        FailoverCause::First | FailoverCause::Restarted | FailoverCause::Forgotten => 0,
-        FailoverCause::Planned | FailoverCause::AllRestarted | FailoverCause::Unwritable => 0,
+fn silence_ms(cause: EpochCause) -> u64 {
+    use FailoverCause::{Blocked, Silent, Stalled};
+    if let EpochCause::Failover(Silent(span) | Stalled(span) | Blocked(span)) = cause {
+        span.0 / 1000
+    } else {
+        0
     }
 }

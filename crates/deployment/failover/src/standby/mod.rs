@@ -12,7 +12,6 @@ use redoubt_client::{SOURCE_TIMEOUT, SourceNode};
 use redoubt_config::Source;
 use redoubt_engine::client::flag;
 use redoubt_ha::entry::TopologyEntry;
-use redoubt_ha::topology::ControlFormat;
 use redoubt_os::page::InfoPage;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -154,16 +153,16 @@ fn check(context: &FailoverContext, source: &Source, kept: Option<SourceNode>) -
     if context.ha.gate.is_serving() {
         commit_for(context, source, Vec::from_iter(record(context, FOLLOWED_NODES, roster)))?;
     }
-    if server.further_values().follows_users {
+    if server.values().ha.follows_users {
         copy_users(context, source, &mut node).map_err(|why| format!("the users cannot be copied: {why}"))?;
     }
     Ok(node)
 }
 
-/// Returns the entry that gives a setting this value, unless it has it. Nodes of control format 1 may not know the setting.
+/// Returns the entry that gives a setting this value, unless it has it.
 fn record(context: &FailoverContext, name: &str, value: String) -> Option<TopologyEntry> {
     let topology = &context.ha.view().topology;
-    (topology.format > ControlFormat::V1 && topology.settings.get(name).map_or("", |known| known) != value)
+    (topology.settings.get(name).map_or("", |known| known) != value)
         .then(|| TopologyEntry::Set { name: name.into(), value: Some(value) })
 }
 

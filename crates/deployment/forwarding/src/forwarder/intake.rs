@@ -5,7 +5,7 @@
 //! The calls of a client that sees one server go to all shards at once, through `lanes`.
 
 use super::{ClientSide, ExclusiveRequest, Forwarder};
-use crate::link::session_state::SetupCommands;
+use crate::link::session_state::{exec_request, own_request};
 use crate::multi_shard::SpreadCall;
 use crate::multi_shard::all_shards::AllShardsCall;
 use crate::multi_shard::by_slot::SplitCall;
@@ -41,7 +41,7 @@ const BOUND: &str = "cannot be carried to the primary: ";
 #[derive(Default)]
 pub struct RequestRun {
     /// Length and traits of each.
-    requests: SmallVec<[(usize, RequestTraits); BATCH]>,
+    requests: SmallVec<(usize, RequestTraits), BATCH>,
     last: Option<&'static Command>,
     /// The keys that are tracked for the client, each with the index of its request.
     reads: Vec<(usize, ForwardedRead)>,
@@ -101,7 +101,7 @@ impl Forwarder {
                 // Otherwise it would wait until everything before it is answered.
                 traits_of(command)
             } else {
-                let words: SmallVec<[&[u8]; 8]> = if needs_words { words.collect() } else { SmallVec::new() };
+                let words: SmallVec<&[u8], 8> = if needs_words { words.collect() } else { SmallVec::new() };
                 let Some(slot) = self.slot_if_unchanged(session, command, &words) else { break };
                 let is_forwarded = matches!(placer.place(session, command, slot), Ok(Placement::Forward));
                 if !is_forwarded || *shard.get_or_insert(shard_of(slot)) != shard_of(slot) {
@@ -125,7 +125,7 @@ impl Forwarder {
     ) -> RequestRun {
         let mut run = RequestRun { is_for_lanes: true, ..RequestRun::default() };
         for (len, command, words) in calls.take_while(|(_, command, _)| suits_lane(command)) {
-            let words: SmallVec<[&[u8]; 8]> = words.collect();
+            let words: SmallVec<&[u8], 8> = words.collect();
             let Some(slot) = self.slot_if_unchanged(session, command, &words) else { break };
             match placer.place(session, command, slot) {
                 Ok(Placement::Forward) => {}
@@ -154,7 +154,7 @@ impl Forwarder {
         }
         let (mut bytes, mut common_slot, mut is_forwarded, mut acts_outside) = (0, None, false, false);
         for (before, (len, command, words)) in calls.enumerate() {
-            let words: SmallVec<[&[u8]; 8]> = words.collect();
+            let words: SmallVec<&[u8], 8> = words.collect();
             let args = Args::new(&words);
             bytes += len;
             match command.spec.run {
@@ -295,7 +295,6 @@ impl Forwarder {
     }
 
     /// Gives the call of `send_parked` the deadline that it had here, by `steady_ms`.
-    #[doc(hidden)]
     pub fn keep_deadline(&mut self, deadline_ms: i64, session: &Session) {
         let (queue, now) = (self.upstreams.queue_mut(), Instant::now());
         queue.note_time(|| now);
@@ -332,17 +331,17 @@ impl Forwarder {
             });
             return self.end_call(client);
         }
-        let mut request = SetupCommands::new(self.context.core.renamed.as_ref());
-        request.add(b"MULTI", &[]);
-        multi.queue().iter().for_each(|queued| write_request(&mut request.bytes, &queued.words()));
-        request.add(b"EXEC", &[]);
+        let renames = self.context.core.renamed.as_ref();
+        let mut request = own_request(renames, &[b"MULTI"]);
+        multi.queue().iter().for_each(|queued| write_request(&mut request, &queued.words()));
+        request.extend(exec_request(renames));
         let traits = RequestTraits {
             skips: multi.queue().len() + 1,
             muted: client.session.mutes(),
             acts_outside: multi.queue().iter().any(|queued| self.traits_of(queued.command()).acts_outside),
             ..RequestTraits::default()
         };
-        self.upstreams.queue_mut().push(&request.bytes, traits);
+        self.upstreams.queue_mut().push(&request, traits);
         self.exclusive = Some(ExclusiveRequest::Transaction(multi));
     }
 

@@ -147,7 +147,6 @@ impl Forwarder {
 
     /// True if pushes wait for the replies under way, so that none comes before the reply to the call that has caused it. They do not
     /// wait for a blocked call or a former primary, nor in a cluster, where one slow shard would hold up the invalidations of all.
-    #[doc(hidden)]
     #[inline]
     pub fn delays_pushes(&self) -> bool {
         self.context.core.slots.is_none()
@@ -178,20 +177,17 @@ impl Forwarder {
 
     /// Notes input from a client whose earlier requests were all taken.
     #[inline]
-    #[doc(hidden)]
     pub fn note_input(&mut self) {
         self.upstreams.queue_mut().note_input();
     }
 
     /// Notes that the client sends nothing more, whatever is left of its input.
-    #[doc(hidden)]
     pub fn note_input_end(&mut self) {
         self.has_input_ended = true;
     }
 
     /// Notes that the client has closed its side. True if replies may still come. Only the other node knows whether a
     /// blocking call has to wait, so it either answers or ends the session.
-    #[doc(hidden)]
     pub fn note_half_closed(&self) -> bool {
         // Only a WAIT for all shards blocks in lanes. It takes nothing, so it may still be sent.
         self.lanes
@@ -202,7 +198,6 @@ impl Forwarder {
     }
 
     /// Notes that the client has closed its side, and that all its requests have been taken.
-    #[doc(hidden)]
     pub fn pass_close_on(&self) {
         if !self.may_block() {
             self.upstreams.pass_close_on();
@@ -216,7 +211,6 @@ impl Forwarder {
     }
 
     /// Returns the argument of `unblock` if its call has no reply yet. After `Steering::Home` that call is the first request.
-    #[doc(hidden)]
     pub fn pending_unblock(&self) -> Option<bool> {
         self.upstreams.queue().unblocks()
     }
@@ -232,7 +226,6 @@ impl Forwarder {
 
     /// Writes what the link takes at once.
     #[inline]
-    #[doc(hidden)]
     pub fn write(&mut self, cx: &mut Context<'_>) {
         self.upstreams.write(cx);
         self.upstreams.queue_mut().note_time(Instant::now);
@@ -355,10 +348,6 @@ impl Forwarder {
                 self.upstreams.note_refusal();
                 self.upstreams.queue_mut().refused();
                 self.hang_up(client);
-            }
-            ReceiveStatus::Refused(why) => {
-                tracing::debug!("the primary takes no forwarded calls: {why}");
-                return self.handle(UpstreamEvent::Refused, client);
             }
             ReceiveStatus::Broken => return self.leave(client),
         }

@@ -4,10 +4,8 @@
 //! - `sockets` dials and serves links, and `frames` has their format and the flow control of each session.
 //! - `session_state` copies a client's database, user and protocol to its session on the other node.
 //! - `served` is the other node's list of the sessions that it serves.
-//! - `legacy` has what nodes of bfea3006 and earlier need.
 
 pub(crate) mod frames;
-mod legacy;
 pub(crate) mod served;
 pub(crate) mod session_state;
 pub(crate) mod sockets;

@@ -133,14 +133,12 @@ impl ServedSession {
     }
 
     /// True if the output limit of clients applies, because the forwarding node has asked for that.
-    #[doc(hidden)]
     pub fn is_limited(&self) -> bool {
         self.is_limited.load(Relaxed)
     }
 
     /// Notes that a call has blocked. The first one makes the offset due. It may be a repeat, and the offset tells the forwarding node
     /// that this call does not end its sessions, so that the earlier losses do not count against it.
-    #[doc(hidden)]
     pub fn note_blocked(&mut self) {
         if !std::mem::replace(&mut self.has_blocked, true) {
             self.round = u64::MAX;

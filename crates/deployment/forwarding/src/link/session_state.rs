@@ -32,49 +32,27 @@ pub(crate) struct UpstreamState {
     pub(crate) no_loop: u64,
     /// With `ha-one-server`: the client's address, and true if it sees the deployment as one server.
     pub(crate) origin: Option<(String, bool)>,
-    /// True if the client's node sends a script without keys to the slot of its arguments.
-    pub(crate) places_scripts: bool,
     /// True if the replies count against the client's output limit. Those that it does not want do not.
     pub(crate) is_limited: bool,
     /// The shard and the epoch of the session, if its outcomes are to be recorded.
     pub(crate) recorded_in: Option<(u64, u64)>,
 }
 
-/// Encoded commands that this node adds to those of a client, and their count. The target node
-/// is assumed to have the same `rename-command` settings.
-pub(crate) struct SetupCommands<'n> {
-    pub(crate) bytes: Vec<u8>,
-    pub(crate) count: usize,
-    pub(crate) renames: Option<&'n Renames>,
-}
-
-impl<'n> SetupCommands<'n> {
-    pub(crate) fn new(renames: Option<&'n Renames>) -> SetupCommands<'n> {
-        SetupCommands { bytes: Vec::new(), count: 0, renames }
-    }
-
-    pub(crate) fn add(&mut self, name: &'static [u8], args: &[&[u8]]) {
-        redoubt_client::write_renamed(&mut self.bytes, self.renames, &[&[name], args].concat());
-        self.count += 1;
-    }
+/// Encodes a request that this node adds to those of a client. The target node is assumed to have the same `rename-command` settings.
+pub(crate) fn own_request(renames: Option<&Renames>, words: &[&[u8]]) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    redoubt_client::write_renamed(&mut bytes, renames, words);
+    bytes
 }
 
 /// Builds the request with which a forwarding node unblocks its client's blocked command. It gets no reply.
-pub fn unblock_request(with_error: bool, renames: Option<&Renames>, version: u8) -> Vec<u8> {
-    let spell = if version == 0 { NodeCommand::request_v0 } else { NodeCommand::request };
-    let mut request = SetupCommands::new(renames);
-    request.add(
-        b"REPLCONF",
-        &spell(NodeCommand::Unblock, &[if with_error { b"error" } else { b"timeout" }])[1..],
-    );
-    request.bytes
+pub fn unblock_request(with_error: bool, renames: Option<&Renames>) -> Vec<u8> {
+    own_request(renames, &NodeCommand::Unblock.request(&[if with_error { b"error" } else { b"timeout" }]))
 }
 
 /// The request EXEC.
 pub(crate) fn exec_request(renames: Option<&Renames>) -> Vec<u8> {
-    let mut request = SetupCommands::new(renames);
-    request.add(b"EXEC", &[]);
-    request.bytes
+    own_request(renames, &[b"EXEC"])
 }
 
 impl UpstreamState {
@@ -97,7 +75,6 @@ impl UpstreamState {
             },
             origin: (session.core().values().ha.one_server)
                 .then(|| (client.addr.clone(), client.has(flag::ONE_SERVER))),
-            places_scripts: client.has(flag::ONE_SERVER),
             is_limited: session.user().is_some() && !session.mutes(),
             recorded_in: None,
         }
@@ -114,7 +91,8 @@ impl UpstreamState {
         if let Some((addr, sees_one)) = &self.origin {
             add(&[b"origin", addr.as_bytes(), &[u8::from(*sees_one)]]);
         }
-        if self.places_scripts {
+        // A node of 93318ed2 runs a script without keys in the slot of its arguments only after this word.
+        if self.origin.as_ref().is_some_and(|(_, sees_one)| *sees_one) {
             add(&[b"places-scripts"]);
         }
         if self.is_limited {
@@ -149,7 +127,6 @@ impl UpstreamState {
                 [b"origin", addr, &[sees_one]] => {
                     state.origin = Some((str::from_utf8(addr).ok()?.into(), sees_one == 1))
                 }
-                [b"places-scripts"] => state.places_scripts = true,
                 [b"limited"] => state.is_limited = true,
                 [b"recorded", shard, epoch] => state.recorded_in = Some((number(shard)?, number(epoch)?)),
                 [b"fieldset", name, ref fields @ ..] => state
@@ -187,7 +164,6 @@ pub fn adopt_state(
         watches,
         no_loop,
         origin,
-        places_scripts,
         is_limited,
         recorded_in,
     } = UpstreamState::decode(frame)?;
@@ -209,9 +185,6 @@ pub fn adopt_state(
     session.select(db);
     session.set_resp3(resp3, output);
     session.mirror(fieldsets, no_loop);
-    if places_scripts {
-        session.expect_placed_scripts();
-    }
     if !watches {
         session.unwatch_all();
     }
@@ -243,7 +216,6 @@ mod tests {
             watches: true,
             no_loop: 1 << 50,
             origin: Some(("10.0.0.1:5000".into(), true)),
-            places_scripts: true,
             is_limited: true,
             recorded_in: Some((0, 7)),
         };

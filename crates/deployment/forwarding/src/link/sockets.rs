@@ -2,7 +2,6 @@
 
 use crate::ForwardingContext;
 use crate::link::frames::{LinkDriver, LinkPlace, LinkSession, NodeLink};
-use crate::link::legacy;
 use crate::link::served::ServedLink;
 use redoubt_client::PeerError;
 use redoubt_engine::data::memory::BookedBytes;
@@ -52,19 +51,11 @@ impl WorkerLinks {
 }
 
 async fn run(ha: &Ha, to: &Endpoint, driver: &LinkDriver, booking: BookedBytes) -> io::Result<()> {
-    let mut connected = ha.peers.connect(to, Some(ha.node_request(NodeCommand::Link, &[]))).await;
-    let is_legacy = connected.as_ref().is_err_and(legacy::knows_no_links);
-    if is_legacy {
-        driver.0.set_legacy(true);
-        connected = ha.peers.connect(to, Some(ha.node_request(NodeCommand::Channels, &[]))).await;
-    }
-    match connected {
+    match ha.peers.connect(to, Some(ha.node_request(NodeCommand::Link, &[]))).await {
         // The other node sends nothing before a session is open.
         Ok((mut socket, _)) => {
             socket.limit_silence(silence_max(&ha.view()))?;
-            if !is_legacy {
-                driver.0.await_place();
-            }
+            driver.0.await_place();
             driver.run(&mut socket, booking, drop).await
         }
         Err(error) => {
@@ -96,15 +87,13 @@ pub fn may_forward(ha: &Ha, view: &View, client: u64) -> bool {
 pub async fn serve_link(
     context: &ForwardingContext,
     (socket, client): (&mut Socket, u64),
-    is_legacy: bool,
     mut accept: impl FnMut(LinkSession, &Arc<ServedLink>),
 ) -> io::Result<()> {
     let (ha, driver, link) = (&context.ha, LinkDriver::default(), context.served.add());
-    driver.0.set_legacy(is_legacy);
     socket.limit_silence(silence_max(&ha.view()))?;
     let name_place = |view: &View| {
         // The other node takes no frame before it has opened a session.
-        if !is_legacy && link.has_admitted() {
+        if link.has_admitted() {
             driver.0.send_place(place_of(context, view, link.id()));
         }
     };

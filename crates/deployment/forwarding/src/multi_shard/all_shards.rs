@@ -3,7 +3,7 @@
 //! Slots may move meanwhile, and this node may not know yet. So each shard says before and after the call which slots it shows, and
 //! the call is answered only when these cover all slots.
 
-use crate::link::session_state::SetupCommands;
+use crate::link::session_state::own_request;
 use crate::multi_shard::merge::{merge, next_frame, payload};
 use crate::queue::RequestTraits;
 use redoubt_commands::spec::Run;
@@ -68,9 +68,7 @@ impl AllShardsCall {
         (request, traits): (Vec<u8>, RequestTraits),
         renames: Option<&Renames>,
     ) -> AllShardsCall {
-        let mut question = SetupCommands::new(renames);
-        question.add(b"REPLCONF", &NodeCommand::ShownSlots.request(&[])[1..]);
-        let question = question.bytes;
+        let question = own_request(renames, &NodeCommand::ShownSlots.request(&[]));
         AllShardsCall {
             command,
             request,

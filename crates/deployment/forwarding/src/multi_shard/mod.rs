@@ -7,7 +7,6 @@
 
 pub(crate) mod all_shards;
 pub(crate) mod by_slot;
-#[doc(hidden)]
 pub mod merge;
 pub(crate) mod scan;
 

@@ -35,16 +35,13 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// A buffer that a large message has grown beyond this is not kept.
 const KEPT_BYTES: usize = 64 * 1024;
 
-/// The name in `NodeCommand::Listen` for the messages that begin on the receiver. A node of df047ffd does not know it.
-pub const PRIMARY_MESSAGES: &str = "primary-messages";
-
-/// The same for a witness, which gets the messages of PUBLISH too.
+/// The name in `NodeCommand::Listen` for the messages of a witness, which gets those of PUBLISH too.
 pub const WITNESS_MESSAGES: &str = "witness-messages";
 
 impl NodeNews {
     /// All kinds, each with its name in `NodeCommand::Listen`.
     pub const ALL: [(NodeNews, &str); 3] =
-        [(NodeNews::Calls, "calls"), (NodeNews::Messages, "messages"), (NodeNews::Keys, "keys")];
+        [(NodeNews::Calls, "calls"), (NodeNews::Messages, "primary-messages"), (NodeNews::Keys, "keys")];
 
     /// Returns the ids of the clients that get this kind.
     fn clients(self, core: &Core) -> BTreeSet<u64> {
@@ -351,31 +348,15 @@ async fn receive_any(
     (enter, turn): (&impl Fn(SourceStage), &Semaphore),
 ) -> Result<(), PeerError> {
     let ha = &context.ha;
-    let connect =
-        |name: &str| ha.peers.connect(to, Some(ha.node_request(NodeCommand::Listen, &[name.as_bytes()])));
     let is_witness = kind == NodeNews::Messages && is_witness(&context.core);
-    let listen_to_all = async {
-        let connection = match is_witness {
-            true => ha.peers.connect(to, Some(ha.node_request(NodeCommand::Messages, &[]))).await?,
-            false => connect(NodeNews::ALL[kind as usize].1).await?,
-        };
-        enter(SourceStage::Listening);
-        Ok(receive(context, kind, connection, (enter, turn)).await?)
-    };
+    let name = if is_witness { WITNESS_MESSAGES } else { NodeNews::ALL[kind as usize].1 };
+    let connection =
+        ha.peers.connect(to, Some(ha.node_request(NodeCommand::Listen, &[name.as_bytes()]))).await?;
+    // A source of messages begins with its role.
     if kind != NodeNews::Messages {
-        return listen_to_all.await;
+        enter(SourceStage::Listening);
     }
-    match connect(if is_witness { WITNESS_MESSAGES } else { PRIMARY_MESSAGES }).await {
-        // A node of df047ffd passes on its primary's messages too, so it is a source only while it is the primary itself.
-        Err(PeerError::Reply(text)) if text.contains("syntax error") => {
-            ha.until(|view| view.leads(to.node)).await;
-            tokio::select! {
-                outcome = listen_to_all => outcome,
-                () = ha.until(|view| !view.leads(to.node)) => Ok(()),
-            }
-        }
-        connection => Ok(receive(context, kind, connection?, (enter, turn)).await?),
-    }
+    Ok(receive(context, kind, connection, (enter, turn)).await?)
 }
 
 async fn receive(

@@ -4,8 +4,6 @@
 //! - `listening` fetches the messages, calls and changed keys of other nodes, where no replication stream brings them.
 //! - `redirects` sends invalidations to a client of another node.
 
-#[doc(hidden)]
 pub mod listening;
-#[doc(hidden)]
 pub mod redirects;
 pub mod subscribers;

@@ -7,7 +7,6 @@
 //! all have answered.
 
 use crate::ForwardingContext;
-use redoubt_client::PeerError;
 use redoubt_commands::CommandError;
 use redoubt_engine::pubsub::{ChangedName, ChannelKind};
 use redoubt_ha::NodeId;
@@ -15,7 +14,7 @@ use redoubt_ha::contact::Severed;
 use redoubt_locks::Mutex;
 use redoubt_node::{Endpoint, View};
 use redoubt_os::socket::Socket;
-use redoubt_replication::{NodeCommand, NodeVerb, UnknownNodeCommand};
+use redoubt_replication::NodeCommand;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::io;
@@ -93,7 +92,6 @@ pub fn follow_members(context: &Arc<ForwardingContext>) {
 ///
 /// # Errors
 /// When `node` is no id.
-#[doc(hidden)]
 pub fn has_reported(context: &Arc<ForwardingContext>, node: &[u8]) -> Result<bool, CommandError> {
     let node =
         str::from_utf8(node).ok().and_then(|id| id.parse().ok()).map(NodeId).ok_or(CommandError::Syntax)?;
@@ -125,13 +123,11 @@ pub(crate) async fn await_first_reports(context: Arc<ForwardingContext>) {
 /// Asks a node until it has reported, or is down.
 async fn await_report_of(context: Arc<ForwardingContext>, to: Endpoint) {
     let ha = &context.ha;
-    let request = ha.verb_request(NodeVerb::HasReported, &[ha.view().me.node.0.to_string().as_bytes()]);
+    let request = ha.node_request(NodeCommand::HasReported, &[ha.view().me.node.0.to_string().as_bytes()]);
     let ask = async {
         loop {
             match ha.peers.ask(&to, &request).await {
                 Ok(answer) if answer == b"1" => return,
-                // A node of f2bb01f8 does not know the question.
-                Err(PeerError::Reply(error)) if error == UnknownNodeCommand.to_string() => return,
                 _ => tokio::time::sleep(PAUSE.0).await,
             }
         }
@@ -153,8 +149,7 @@ async fn await_report_of(context: Arc<ForwardingContext>, to: Endpoint) {
 /// When it is malformed.
 pub fn store_report(context: &ForwardingContext, client: u64, words: &[&[u8]]) -> Result<(), CommandError> {
     let number = |word: &[u8]| std::str::from_utf8(word).ok()?.parse::<u64>().ok();
-    // Nodes of ac13d391 begin with an empty report.
-    let [node, rest @ ..] = words else { return Ok(()) };
+    let (node, rest) = words.split_first().ok_or(CommandError::Syntax)?;
     let counts = rest.chunks(3).map(|chunk| {
         let [kind, name, count] = chunk else { return None };
         Some((*KINDS.get(number(kind)? as usize)?, *name, u32::try_from(number(count)?).ok()? as usize))

@@ -17,7 +17,6 @@
 //! handles the end of a session.
 
 mod blocking_deadline;
-mod handshake;
 mod loss;
 mod loss_history;
 mod own_commands;
@@ -31,7 +30,6 @@ pub(crate) use replies::ReceiveStatus;
 pub(crate) use requests::RequestTraits;
 
 use blocking_deadline::BlockingDeadline;
-use handshake::SessionHandshake;
 use loss_history::LossHistory;
 use reply_cursor::{ReplyCounts, ReplyCursor};
 use requests::{ForwardedRequest, UnansweredRequests};
@@ -45,7 +43,8 @@ pub(crate) const ABORTED: &str = "EXECABORT Transaction discarded because of: ";
 #[derive(Default)]
 pub(crate) struct ForwardQueue {
     requests: UnansweredRequests,
-    handshake: SessionHandshake,
+    /// True while there is a session, which takes requests.
+    is_attached: bool,
     blocked: BlockingDeadline,
     cursor: ReplyCursor,
     counts: ReplyCounts,
@@ -55,7 +54,6 @@ pub(crate) struct ForwardQueue {
 /// The source of the next bytes for the session.
 #[derive(Clone, Copy)]
 enum NextBytes {
-    Setup,
     Interruption,
     Requests,
 }
@@ -87,7 +85,7 @@ impl ForwardQueue {
     /// True if the session takes requests.
     #[inline]
     pub(crate) fn is_ready(&self) -> bool {
-        self.handshake.is_ready()
+        self.is_attached
     }
 
     /// True if any byte of an unanswered request has been sent.
@@ -149,22 +147,16 @@ impl ForwardQueue {
         }
     }
 
-    /// Begins to use a new session. `setup` is sent first, and gets `replies` replies.
-    pub(crate) fn attach(&mut self, setup: Vec<u8>, replies: usize) {
+    /// Begins to use a new session.
+    pub(crate) fn attach(&mut self) {
         assert!(!self.is_in_flight(), "another session has requests");
         self.cursor.reset();
-        self.handshake.begin(setup, replies);
-    }
-
-    /// Queues `setup` commands, which change the session's state and get `replies` replies, ahead of all requests.
-    pub(crate) fn begin(&mut self, setup: Vec<u8>, replies: usize) {
-        assert!(self.is_ready() && !self.is_in_flight(), "the state changes between two requests");
-        self.handshake.begin(setup, replies);
+        self.is_attached = true;
     }
 
     /// Ends the session, which has run none of the unanswered requests. They go to another one.
     pub(crate) fn refused(&mut self) {
-        self.handshake.end();
+        self.is_attached = false;
         self.requests.rewind();
         self.blocked.end_session();
         self.counts.rewind();
@@ -189,9 +181,7 @@ impl ForwardQueue {
     #[inline]
     fn next_bytes(&self) -> NextBytes {
         let interruption = self.blocked.interruption();
-        if !self.handshake.unsent().is_empty() {
-            NextBytes::Setup
-        } else if !interruption.unsent().is_empty()
+        if !interruption.unsent().is_empty()
             && (interruption.has_begun() || self.requests.unsent().is_empty())
         {
             // An interruption is sent only between two requests.
@@ -205,7 +195,6 @@ impl ForwardQueue {
     #[inline]
     pub(crate) fn unsent(&self, may_send: bool) -> &[u8] {
         match self.next_bytes() {
-            NextBytes::Setup => self.handshake.unsent(),
             NextBytes::Interruption if self.is_ready() => self.blocked.interruption().unsent(),
             NextBytes::Requests if self.is_ready() && may_send => self.requests.unsent(),
             NextBytes::Interruption | NextBytes::Requests => &[],
@@ -216,7 +205,6 @@ impl ForwardQueue {
     #[inline]
     pub(crate) fn wrote(&mut self, count: usize) {
         match self.next_bytes() {
-            NextBytes::Setup => self.handshake.note_sent(count),
             NextBytes::Interruption => self.blocked.note_sent(count),
             NextBytes::Requests => self.requests.note_sent(count),
         }

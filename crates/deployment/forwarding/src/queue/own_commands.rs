@@ -23,7 +23,7 @@ impl OwnCommands {
         self.sent > 0
     }
 
-    /// Notes that bytes were sent. Frees all of them with the last, because they may have a password.
+    /// Notes that bytes were sent. Frees all of them with the last.
     pub(super) fn note_sent(&mut self, count: usize) {
         assert!(count <= self.unsent().len(), "only unsent bytes are sent");
         self.sent += count;

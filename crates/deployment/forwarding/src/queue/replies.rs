@@ -4,7 +4,6 @@ use super::requests::ForwardedRequest;
 use super::{ABORTED, ForwardQueue};
 use redoubt_engine::admission::errors::refusal_padding;
 use redoubt_engine::client::output::Output;
-use redoubt_replication::error_text;
 use redoubt_resp::{BrokenReply, Reply};
 
 /// The answer to the requests that were under way when a script among them did not end.
@@ -22,8 +21,6 @@ pub(crate) enum ReceiveStatus {
     Fine,
     /// The node does not lead: everything in the queue is for another.
     NotPrimary,
-    /// The node did not accept what the connection begins with, and said this.
-    Refused(String),
     /// They make no sense: the connection is of no further use.
     Broken,
 }
@@ -103,13 +100,6 @@ impl ForwardQueue {
         let kind = (!self.cursor.is_streaming()).then_some(reply[0]);
         if kind == Some(b'>') {
             self.note_push(reply);
-            return ReplyDisposition::Swallow;
-        }
-        if self.handshake.awaits_reply() {
-            if kind == Some(b'-') {
-                return ReplyDisposition::Stop(ReceiveStatus::Refused(error_text(&reply[1..])));
-            }
-            self.handshake.note_reply();
             return ReplyDisposition::Swallow;
         }
         let Some(request) = self.requests.oldest() else {

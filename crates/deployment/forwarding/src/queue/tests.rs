@@ -33,7 +33,7 @@ fn sent(output: &mut Output) -> String {
 }
 
 fn ready(machine: &mut ForwardQueue) {
-    machine.attach(Vec::new(), 0);
+    machine.attach();
 }
 
 /// Has the machine write all it has, in pieces of up to `piece`, at most `most` bytes.
@@ -82,26 +82,6 @@ fn long_requests_and_their_replies_go_through_without_a_copy() {
     assert_eq!(machine.received(&mut replies, &mut output), ReceiveStatus::Fine);
     assert_eq!(output.sendable(Log::default().released()).as_ptr(), address);
     assert!(machine.is_idle() && machine.unanswered() == 0 && replies.is_empty());
-}
-
-#[test]
-fn what_the_connection_begins_with_is_seen_by_nobody() {
-    let (mut machine, mut output) = (ForwardQueue::default(), Output::default());
-    machine.push(&request(1), RequestTraits::default());
-    machine.attach(b"setup".to_vec(), 2);
-    assert_eq!(write(&mut machine, 3, 100), b"setup");
-    let mut replies = b"+OK\r\n%1\r\n+a\r\n:1\r\n".to_vec();
-    assert_eq!(machine.received(&mut replies, &mut output), ReceiveStatus::Fine);
-    assert!(machine.is_ready());
-    assert_eq!(write(&mut machine, 100, 100), request(1));
-    assert_eq!(sent(&mut output), "");
-    machine.refused();
-    machine.attach(b"setup".to_vec(), 1);
-    let mut replies = b"-NOAUTH who are you\r\n".to_vec();
-    assert_eq!(
-        machine.received(&mut replies, &mut output),
-        ReceiveStatus::Refused("NOAUTH who are you".to_owned())
-    );
 }
 
 #[test]

@@ -51,7 +51,6 @@ impl FatalSessions {
 
 impl ForwardingContext {
     /// Takes another node's notice that a call of this session crashes or hangs it. `None` unless both words are numbers.
-    #[doc(hidden)]
     pub fn note_fatal(&self, link: &[u8], number: &[u8]) -> Option<()> {
         let (link, number) =
             (str::from_utf8(link).ok()?.parse().ok()?, str::from_utf8(number).ok()?.parse().ok()?);

@@ -2,7 +2,7 @@
 
 use crate::ForwardingContext;
 use crate::link::frames::LinkSession;
-use crate::link::session_state::{SetupCommands, UpstreamState};
+use crate::link::session_state::{UpstreamState, own_request};
 use crate::link::sockets::WorkerLinks;
 use crate::routing::outage::max_wait;
 use redoubt_commands::CommandError;
@@ -61,14 +61,11 @@ async fn attempt(
     inquiry: &OutcomeInquiry,
 ) -> Option<Option<Vec<u8>>> {
     let session = links.open(context, to);
-    let is_up = poll_fn(|cx| session.poll_up(cx)).await;
-    if is_up && session.is_legacy() {
-        return Some(None);
-    }
-    let mut request = SetupCommands::new(context.core.renamed.as_ref());
-    request.add(b"REPLCONF", &NodeCommand::Outcomes.request(&[inquiry.encode().as_bytes()])[1..]);
-    let Some(mut reply) =
-        exchange(session, &request.bytes).await.filter(|reply| refusal_padding(reply).is_none())
+    let request = own_request(
+        context.core.renamed.as_ref(),
+        &NodeCommand::Outcomes.request(&[inquiry.encode().as_bytes()]),
+    );
+    let Some(mut reply) = exchange(session, &request).await.filter(|reply| refusal_padding(reply).is_none())
     else {
         tokio::time::sleep(ASK_AGAIN).await;
         return None;

@@ -38,29 +38,21 @@ pub struct ForwardingState {
     /// Another node forwards its own clients on this connection.
     pub is_forwarded: bool,
     /// Counts its socket in `Figures::sockets`. The sessions of a link share it.
-    #[doc(hidden)]
     #[allow(clippy::redundant_allocation, reason = "each level counts something else")]
     pub socket: Option<Arc<Arc<()>>>,
     /// Set for a session of a link. An inquiry waits until this is dropped.
-    #[doc(hidden)]
     pub served: Option<ServedSession>,
     /// Another node of the cluster tells of messages that were published there.
     pub tells_messages: bool,
     /// The rest of the connection is a link of another node.
-    pub has_channels: bool,
-    /// That node has an earlier version.
-    #[doc(hidden)]
-    pub is_legacy_link: bool,
+    pub is_link: bool,
     /// The clients of this node to which the other redirects invalidations, each with the number of tracking clients.
-    #[doc(hidden)]
     pub redirect_targets: BTreeMap<u64, usize>,
     /// The client's subscriptions have changed, and the other nodes may not know yet.
     pub has_unreported: bool,
     /// The client's last command is confirmed only once this node gets such news from the others.
-    #[doc(hidden)]
     pub awaited_news: Vec<NodeNews>,
     /// The running command is this node's part of a call that concerns all nodes.
-    #[doc(hidden)]
     pub is_part: bool,
     /// The answers of the other nodes to the CLIENT command in progress.
     pub answers: Option<Arc<Mutex<Vec<Vec<u8>>>>>,

@@ -149,7 +149,7 @@ impl Upstreams {
         }
         self.withdraw();
         if endpoint.is_some_and(|endpoint| self.sessions.resume(&endpoint)) {
-            self.queue.attach(Vec::new(), 0);
+            self.queue.attach();
         }
     }
 
@@ -200,9 +200,7 @@ impl Upstreams {
             self.context.figures.waits.fetch_add(1, Relaxed);
         }
         let [waited, strayed] = self.wait.lengths();
-        let former = session
-            .filter(|_| !is_on_primary)
-            .map(|session| self.context.ha.fitness(session.endpoint().node));
+        let former = session.filter(|_| !is_on_primary).map(|session| view.fitness(session.endpoint().node));
         next_action(&ForwardInputs {
             has_hung_disk: former.is_some_and(|fitness| fitness.verdict == Verdict::DiskHangs),
             route,
@@ -238,7 +236,7 @@ impl Upstreams {
     pub(crate) fn greet(&mut self, client: &Session) {
         let view = self.view();
         self.sessions.current_mut().into_iter().for_each(|session| session.begin(&view));
-        self.queue.attach(Vec::new(), 0);
+        self.queue.attach();
         self.is_state_stale = true;
         self.adjust(client);
     }
@@ -255,7 +253,7 @@ impl Upstreams {
         if self.is_state_stale && self.queue.is_ready() && !self.queue.is_in_flight() {
             self.is_state_stale = false;
             if let Some(session) = self.sessions.current_mut() {
-                session.mirror(UpstreamState::of(client), &self.context, &mut self.queue);
+                session.mirror(UpstreamState::of(client));
             }
         }
     }

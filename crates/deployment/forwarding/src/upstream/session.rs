@@ -3,7 +3,7 @@
 use super::event::UpstreamEvent;
 use crate::ForwardingContext;
 use crate::link::frames::LinkSession;
-use crate::link::session_state::{SetupCommands, UpstreamState, unblock_request};
+use crate::link::session_state::{UpstreamState, unblock_request};
 use crate::queue::ForwardQueue;
 use crate::recovery::sent_calls::SentCalls;
 use redoubt_node::{Endpoint, View};
@@ -52,8 +52,7 @@ impl UpstreamSession {
 
     /// True if a new session would differ in whether it `encrypts`, or `records` outcomes.
     pub(super) fn is_outdated(&self, encrypts: bool, records: bool) -> bool {
-        let may_record = self.state.is_some() && !self.link.is_legacy();
-        self.is_encrypted != encrypts || (may_record && self.calls.is_some() != records)
+        self.is_encrypted != encrypts || (self.state.is_some() && self.calls.is_some() != records)
     }
 
     /// True if the other node has closed the session for a limit of clients.
@@ -73,26 +72,13 @@ impl UpstreamSession {
     }
 
     /// Gives the session the client's state, unless it has that.
-    pub(super) fn mirror(
-        &mut self,
-        mut wanted: UpstreamState,
-        context: &ForwardingContext,
-        queue: &mut ForwardQueue,
-    ) {
+    pub(super) fn mirror(&mut self, mut wanted: UpstreamState) {
         wanted.watches &= self.watches();
         wanted.recorded_in = self.inquiry().map(|inquiry| (inquiry.shard, inquiry.epoch));
         if self.state.as_ref() == Some(&wanted) {
             return;
         }
-        if self.link.is_legacy() {
-            let SetupCommands { bytes, count, .. } = match &self.state {
-                Some(state) => state.changes(&wanted, context, self.endpoint.node),
-                None => wanted.greeting(context, self.endpoint.node),
-            };
-            queue.begin(bytes, count);
-        } else {
-            self.link.send_state(&wanted.encode());
-        }
+        self.link.send_state(&wanted.encode());
         self.state = Some(wanted);
     }
 
@@ -121,9 +107,9 @@ impl UpstreamSession {
         }
     }
 
-    /// Ends the session behind a blocking call, once that has been sent. False if nothing is on its way, or the other node cannot be told.
+    /// Ends the session behind a blocking call, once that has been sent. False if nothing is on its way.
     pub(super) fn half_close(&self, queue: &ForwardQueue) -> bool {
-        let is_sending = !self.link.is_legacy() && queue.is_in_flight();
+        let is_sending = queue.is_in_flight();
         if is_sending && queue.has_sent_blocking() {
             self.link.half_close();
         }
@@ -134,7 +120,7 @@ impl UpstreamSession {
     /// Tells the other node that the client has closed its side behind a write, so that the write does not wait at a barrier and run
     /// later. If the session is lost, the outcome is still asked for.
     pub(super) fn pass_close_on(&self, queue: &ForwardQueue) {
-        if !self.link.is_legacy() && !self.link.is_half_closed() && queue.has_sent_last_write() {
+        if !self.link.is_half_closed() && queue.has_sent_last_write() {
             self.link.half_close();
         }
     }
@@ -180,7 +166,7 @@ impl UpstreamSession {
         }
         let mut wrote = false;
         loop {
-            queue.interrupt(|with_error| unblock_request(with_error, context.core.renamed.as_ref(), 1));
+            queue.interrupt(|with_error| unblock_request(with_error, context.core.renamed.as_ref()));
             // A former primary refuses a request only when it has all of it.
             let bytes @ [_, ..] = queue.unsent(may_send || queue.is_within_request()) else { return wrote };
             if let Some(calls) = &mut self.calls {

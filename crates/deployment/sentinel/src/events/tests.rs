@@ -29,7 +29,13 @@ fn promoted(view: &View) -> View {
         shard.primary = Process { node: NodeId(2), incarnation: Incarnation(20) };
     });
     let (from, to) = (Some(NodeId(1)), NodeId(2));
-    view.failover = Some(Failover { at_ms: 0, from, to, cause: FailoverCause::Planned, took_ms: None });
+    view.failover = Some(Failover {
+        at_ms: 0,
+        from,
+        to,
+        cause: redoubt_ha::EpochCause::Failover(FailoverCause::Planned),
+        took_ms: None,
+    });
     view
 }
 

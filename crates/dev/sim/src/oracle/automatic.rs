@@ -8,7 +8,7 @@ use crate::process::SimSetup;
 use redoubt_ha::automatic::{AutomaticStep, GiveUpReason};
 use redoubt_ha::entry::{ShardChange, TopologyEntry};
 use redoubt_ha::topology::{Shard, Topology};
-use redoubt_ha::{ControlFormat, NodeId, ShardId};
+use redoubt_ha::{NodeId, ShardId};
 use std::collections::BTreeSet;
 
 /// The oracle's own record of new nodes, and of writes that only forgotten nodes have.
@@ -46,8 +46,7 @@ impl Oracle {
 
     /// True unless the machine's node was forgotten by mistake, so that it comes back with its data.
     pub(crate) fn is_given_up(&self, machine: &SimMachine) -> bool {
-        self.topology.format < ControlFormat::V3
-            || machine.id().is_some_and(|node| self.asked_to_forget.contains(&node))
+        machine.id().is_some_and(|node| self.asked_to_forget.contains(&node))
     }
 
     /// Returns the acknowledged records on this machine's disk that their shard has lost.
@@ -92,13 +91,13 @@ impl Oracle {
         if let Some(node) = forgotten {
             self.check_forgotten(entry, node, before, machines)?;
         }
-        if before.slots != self.topology.slots && setup.is_upgraded && setup.fsync != Some(Fsync::Off) {
+        if before.slots != self.topology.slots && setup.fsync != Some(Fsync::Off) {
             let exports = machines.iter().filter_map(|one| one.running.as_ref()?.moves.leaving.as_ref());
             let mut moved = exports
                 .filter(|export| export.stage == KeyMoveStage::Agreeing && export.proposal.entry == *entry);
             moved.try_for_each(|export| self.check_stored(export, is_automatic, machines))?;
         }
-        match is_automatic && before.format >= ControlFormat::V3 {
+        match is_automatic {
             true => self.check_automatic(entry, before, machines, setup),
             false => Ok(()),
         }
@@ -190,22 +189,19 @@ impl Oracle {
         let lost =
             history.and_then(|(id, committed)| committed.get(self.shards[&id].committed.len()).copied());
         let Some(machine) = machine_of(machines, node) else { return Ok(()) };
-        if before.format >= ControlFormat::V3 {
-            self.changes.last_copies.extend(lost);
-        }
+        self.changes.last_copies.extend(lost);
         let is_timed_out = matches!(entry, TopologyEntry::Forget { spares_copies: true, .. });
         if self.asked_to_forget.contains(&node) || is_timed_out {
             return Ok(());
         }
-        let is_shuffled = machines.iter().any(|one| one.address != one.index);
         let is_allowed = matches!(
             entry,
             TopologyEntry::Automatic { step: AutomaticStep::GiveUp(.., GiveUpReason::StoredBy(_)), .. }
         );
-        if lost.is_some() && !is_allowed && (before.format >= ControlFormat::V3 || !is_shuffled) {
+        if lost.is_some() && !is_allowed {
             return Err(format!("{node} was forgotten, and it alone had what was acknowledged"));
         }
-        if before.format >= ControlFormat::V3 && !self.changes.replaced.contains(&node) {
+        if !self.changes.replaced.contains(&node) {
             return Err(format!(
                 "{node} on m{} was forgotten, and no new node has taken its address",
                 machine.index

@@ -30,16 +30,7 @@ pub(super) fn plan(rng: &mut Rng) -> SimPlan {
         probe_time: rng.u64(500_000..750_000),
     };
     let (firewall, calm_at) = (Some(firewall), since + HEALED + 1);
-    SimPlan {
-        machines,
-        shards,
-        witnesses,
-        expect: machines,
-        firewall,
-        calm_at,
-        is_upgraded: true,
-        ..SimPlan::patient(rng)
-    }
+    SimPlan { machines, shards, witnesses, expect: machines, firewall, calm_at, ..SimPlan::patient(rng) }
 }
 
 impl SimFirewall {

@@ -34,7 +34,7 @@ impl SimKind {
     pub fn fault_names(self) -> Vec<&'static str> {
         use PlannedFault::*;
         let (planned, draws): (&[PlannedFault], u32) = match self {
-            SimKind::Outage => (&[Outage], 0),
+            SimKind::Outage => (&[Outage, EarlierFormat], 0),
             SimKind::Firewalls => (&[Inbound, Outbound, ClosedPort, SilentDeath], 0),
             SimKind::Sickness => (&sickness::CAUSES, 0),
             SimKind::Zones => (&[LostZone, ClockAhead, ClockBehind, CopiedFolders, SecondDeployment], 0),

@@ -37,15 +37,7 @@ pub(super) fn plan(rng: &mut Rng) -> SimPlan {
     };
     let calm_at = SimSickness::QUIET_FROM + CURED + 1;
     let sickness = Some(sickness);
-    SimPlan {
-        machines,
-        shards,
-        expect: machines,
-        sickness,
-        calm_at,
-        is_upgraded: true,
-        ..SimPlan::patient(rng)
-    }
+    SimPlan { machines, shards, expect: machines, sickness, calm_at, ..SimPlan::patient(rng) }
 }
 
 impl SimSickness {

@@ -164,7 +164,7 @@ impl Simulation {
 #[must_use]
 pub fn run_zones(seed: u64, rules: SafetyRules, tracing: bool, checks_admission: bool) -> SimOutcome {
     let formed = || {
-        let mut world = Simulation::new(seed, rules, tracing, SimKind::Zones, crate::ControlFormat::NEWEST);
+        let mut world = Simulation::new(seed, rules, tracing, SimKind::Zones);
         world.deal_zones(0);
         world.expect("formed", 60, Simulation::has_best_spread);
         world
@@ -177,7 +177,7 @@ pub fn run_zones(seed: u64, rules: SafetyRules, tracing: bool, checks_admission:
         copy.lose(None, SECOND / 2);
         copy.advance(SECOND / 4, |_, _| {});
         world.endure(copy, "ours", checks_admission);
-        let mut second = Simulation::new(seed, rules, false, SimKind::Zones, crate::ControlFormat::NEWEST);
+        let mut second = Simulation::new(seed, rules, false, SimKind::Zones);
         second.owners.resize(1000, 0);
         world.endure(second, "second", checks_admission);
         world.faults.extend([PlannedFault::CopiedFolders.name(), PlannedFault::SecondDeployment.name()]);

@@ -6,7 +6,7 @@ mod languages;
 mod modules;
 mod npm;
 pub(crate) mod python;
-pub(crate) mod released;
+mod released;
 mod system;
 mod table;
 

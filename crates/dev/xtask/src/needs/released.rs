@@ -1,7 +1,5 @@
 //! Builds the released server from this repository's history, for the tests of upgrades.
 
-use super::SetUp;
-use super::table::RELEASED;
 use crate::process::{cargo, output, packages, root};
 use anyhow::{Context, Result};
 use std::fs;
@@ -30,7 +28,7 @@ pub(super) fn build(folder: &Path, commit: &str) -> Result<()> {
     output(Command::new("tar").arg("-xf").arg(&archive).current_dir(folder))?;
     fs::remove_file(archive)?;
     use_our_profiles(&folder.join("Cargo.toml"))?;
-    output(cargo_in(folder, "build")?.args(["--bin", SERVER]))?;
+    output(cargo_build_in(folder)?.args(["--bin", SERVER]))?;
     fs::rename(folder.join("target/debug").join(SERVER), folder.join(SERVER))?;
     Ok(fs::remove_dir_all(folder.join("target"))?)
 }
@@ -42,26 +40,13 @@ fn use_our_profiles(manifest: &Path) -> Result<()> {
     Ok(fs::write(manifest, [&theirs[..start(&theirs)?], &ours[start(&ours)?..]].concat())?)
 }
 
-/// Installs the released version, and returns a command of cargo for its workspace.
-///
-/// # Errors
-/// When it cannot be built.
-pub(crate) fn cargo_in_released(subcommand: &str) -> Result<Command> {
-    SetUp::plan([&RELEASED], Vec::new()).install()?;
-    let mut command = cargo_in(&RELEASED.path(), subcommand)?;
-    command.arg("--workspace");
-    Ok(command)
-}
-
-/// Returns a command of cargo for the sources of a commit in `folder`, with the versions of the libraries that this commit has locked.
-fn cargo_in(folder: &Path, subcommand: &str) -> Result<Command> {
+/// Returns the command that builds the sources of a commit in `folder`, with the versions of the libraries that this commit has locked.
+fn cargo_build_in(folder: &Path) -> Result<Command> {
     let mut command = cargo();
     let target = folder.join("target");
     command.current_dir(folder).env("CARGO_INCREMENTAL", "0").env("CARGO_BUILD_BUILD_DIR", &target);
-    command.args([subcommand, "--locked", "--target-dir"]).arg(target);
-    // In the oldest releases, Lua is no member of the workspace.
-    let members = packages(folder)?;
-    for package in members.iter().filter_map(|package| package["name"].as_str()).chain(["redoubt-lua"]) {
+    command.args(["build", "--locked", "--target-dir"]).arg(target);
+    for package in packages(folder)?.iter().filter_map(|package| package["name"].as_str()) {
         command.arg("--config").arg(format!("profile.dev.package.{package}.opt-level=0"));
     }
     Ok(command)

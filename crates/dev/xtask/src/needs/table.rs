@@ -137,8 +137,8 @@ pub(super) const KUBERNETES: &[Need] = &[
     },
 ];
 
-/// The released version. It must form one deployment with this one, and its Rust API must stay.
-const RELEASED_COMMIT: &str = "f2bb01f8";
+/// The released version. It must form one deployment with this one.
+const RELEASED_COMMIT: &str = "93318ed2";
 
 /// Its sources and its server.
 pub(super) const RELEASED: Need = Need {
@@ -159,22 +159,6 @@ pub(super) const SOAK_NEEDS: &[Need] = &[
             "huggingface_hub==2.8.0",
         ]),
         provides: &["REDOUBT_RETRIEVAL_PYTHON"],
-    },
-    // Earlier versions from which a rolling upgrade works, down to the oldest.
-    Need {
-        folder: "tools/released-format-3",
-        source: NeedSource::Commit("df047ffd"),
-        provides: &["REDOUBT_RELEASED_FORMAT_3"],
-    },
-    Need {
-        folder: "tools/released-format-2",
-        source: NeedSource::Commit("bfea3006"),
-        provides: &["REDOUBT_RELEASED_FORMAT_2"],
-    },
-    Need {
-        folder: "tools/released-format-1",
-        source: NeedSource::Commit("ac13d391"),
-        provides: &["REDOUBT_RELEASED_FORMAT_1"],
     },
 ];
 

@@ -18,7 +18,7 @@ const PARTS: &[(TestTier, &str, &[&str])] = &[
         &["tests/servers ", "tests/references ", "tests/through_nodes ", "server/guards "],
     ),
     (TestTier::Rest, "machines", &["e2e/deployments ", "e2e/embedded ", "kubernetes/"]),
-    (TestTier::Rest, "checks", &["clippy", "tidy", "public API", "examples in ", "training "]),
+    (TestTier::Rest, "checks", &["clippy", "tidy", "examples in ", "training "]),
     (TestTier::Basic, "crates", &[""]),
 ];
 

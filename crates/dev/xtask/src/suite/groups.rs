@@ -14,7 +14,7 @@ pub(crate) enum TestGroup {
 }
 
 /// Folders of the packages whose tests start servers.
-const WITH_SERVERS: [&str; 6] = ["consensus", "e2e", "programs", "redoubt", "server", "tests"];
+const WITH_SERVERS: [&str; 5] = ["consensus", "e2e", "redoubt", "server", "tests"];
 
 const ALONE: [&str; 5] = [
     // The eight programs of Kubernetes give up on each other when they get no processor.

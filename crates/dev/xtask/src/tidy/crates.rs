@@ -47,8 +47,6 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     ("redoubt-status", &[]),
-    ("redoubt-tools", &["redoubt-server", "redoubt-status"]),
-    ("redoubt-daemon", &["redoubt-server", "redoubt-tools"]),
 ];
 
 /// The crates above the engine, the lowest first. Each may use those of lower floors, and the libraries in `ALLOWED`.
@@ -58,8 +56,14 @@ const SERVER_FLOORS: &[&[&str]] = &[
     &["redoubt-replicator"],
     &["redoubt-node"],
     &["redoubt-cluster", "redoubt-failover", "redoubt-forwarding", "redoubt-sentinel"],
-    &["redoubt-server"],
+    &["redoubt-server", "redoubt-tools"],
+    &["redoubt-daemon"],
 ];
+
+/// The library and the executable.
+const PUBLIC: &[&str] = &["redoubt-server", "redoubt-daemon"];
+/// How the description of each other published crate begins (decision 0057).
+const PRIVATE: &str = "A private part of redoubt-server, without a stable API. ";
 
 /// Packages a crate must not use, because it holds no clock, no IO and no async code.
 const PURE: &[&str] = &[
@@ -75,7 +79,7 @@ const PURE: &[&str] = &[
 ];
 const IMPURE_PACKAGES: &[&str] = &["tokio", "mio", "socket2", "async-std", "smol", "hyper", "quanta"];
 
-/// One line per dependency that points the wrong way.
+/// One line per dependency that points the wrong way, and per private crate that does not say so.
 ///
 /// # Errors
 /// When cargo does not describe the workspace.
@@ -88,6 +92,11 @@ pub(super) fn check() -> Result<Vec<String>> {
     let mut offences = Vec::new();
     for package in packages {
         let name = package["name"].as_str().unwrap_or_default();
+        let is_published = package["publish"].as_array().is_none_or(|registries| !registries.is_empty());
+        let says_private = package["description"].as_str().is_some_and(|text| text.starts_with(PRIVATE));
+        if is_published && !PUBLIC.contains(&name) && !says_private {
+            offences.push(format!("the description of crate {name} must begin with \"{PRIVATE}\""));
+        }
         let dependencies = package["dependencies"].as_array().map(Vec::as_slice).unwrap_or_default();
         // What only tests use may point anywhere.
         let normal = dependencies.iter().filter(|dependency| dependency["kind"].as_str() != Some("dev"));
@@ -125,8 +134,7 @@ fn may_use(name: &str, dependency: &str, ours: &[&str]) -> bool {
         return false;
     }
     if let Some(floor) = SERVER_FLOORS.iter().position(|floor| floor.contains(&name)) {
-        let is_library = !["redoubt-daemon", "redoubt-tools"].contains(&dependency)
-            && ALLOWED.iter().any(|(name, _)| *name == dependency);
+        let is_library = ALLOWED.iter().any(|(name, _)| *name == dependency);
         return !ours.contains(&dependency)
             || is_library
             || SERVER_FLOORS[..floor].concat().contains(&dependency);

@@ -3,11 +3,9 @@
 mod crates;
 mod modules;
 mod names;
-mod open_types;
 mod source;
 mod texts;
 
-use crate::api::BASELINE;
 use crate::process::root;
 use anyhow::{Context, Result, bail};
 use std::fs;
@@ -28,7 +26,7 @@ pub(crate) fn run() -> Result<()> {
 
 fn check(root: &Path) -> Result<Vec<String>> {
     let (mut offences, mut texts) = (Vec::new(), texts::Texts::default());
-    let (mut types, mut closed) = (names::TypeIndex::default(), open_types::ClosedTypes::default());
+    let mut types = names::TypeIndex::default();
     for path in rust_files(root)? {
         let text = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
         let name = path.strip_prefix(root).unwrap_or(&path).display().to_string();
@@ -36,10 +34,8 @@ fn check(root: &Path) -> Result<Vec<String>> {
         offences.extend(texts.check(&name, &text));
         offences.extend(names::check_comments(&name, &text));
         offences.extend(types.add(&name, &text));
-        closed.add(&name, &text);
     }
     offences.extend(types.offences());
-    offences.extend(closed.offences(&fs::read_to_string(root.join(BASELINE)).context(BASELINE)?));
     offences.extend(crates::check()?);
     offences.extend(modules::check(root)?);
     if !root.join("Cargo.lock").exists() {

@@ -12,7 +12,7 @@ use syn::{ImplItemFn, Item, ItemFn, ItemImpl, ItemMod, ItemUse, Macro, UseTree, 
 const SERVER: &str = "crates/server";
 const FLOORS: &[&[&str]] = &[
     &["arenas"],
-    &["ha", "state"],
+    &["state"],
     &["role", "secrets"],
     &["drain", "load"],
     &["cron", "info", "shutdown"],
@@ -22,7 +22,7 @@ const FLOORS: &[&[&str]] = &[
     &["embed"],
     &["http"],
     &["handle"],
-    &["compat", "server"],
+    &["server"],
 ];
 
 /// The segments of a Rust path. That of a module begins at the root of its crate.

@@ -115,10 +115,7 @@ impl<'ast> Visit<'ast> for TypeCollector<'ast> {
             Item::Enum(item) => self.0.push((&item.ident, &item.attrs)),
             Item::Union(item) => self.0.push((&item.ident, &item.attrs)),
             Item::Trait(item) => self.0.push((&item.ident, &item.attrs)),
-            // A deprecated alias only keeps a former name working.
-            Item::Type(item) if !item.attrs.iter().any(|attr| attr.path().is_ident("deprecated")) => {
-                self.0.push((&item.ident, &item.attrs))
-            }
+            Item::Type(item) => self.0.push((&item.ident, &item.attrs)),
             _ => visit::visit_item(self, item),
         }
     }

@@ -72,7 +72,7 @@ const GUARDED: &[&str] = &[
     "crates/server/src/",
 ];
 
-/// Structs that have both all the same: what programs reach through `Handle::shared()`, and what the way of a request
+/// Structs that have both all the same: what tests reach through `Handle::shared()`, and what the way of a request
 /// reads and writes at every command.
 const OPEN_FIELDS_ALLOWED: &[&str] = &[
     "Aof",
@@ -103,9 +103,9 @@ pub(super) fn check(name: &str, text: &str) -> Vec<String> {
     if lines > FILE_LINES_MAX {
         offences.push(format!("{name}: {lines} lines, more than {FILE_LINES_MAX}"));
     }
-    let is_compat = name.ends_with("/compat.rs") || name.contains("/src/compat/");
-    if !is_compat && text.lines().any(|line| line.trim_start().starts_with("#[deprecated")) {
-        offences.push(format!("{name}: a deprecated item belongs in its crate's `compat.rs`"));
+    if text.lines().any(|line| line.trim_start().starts_with("#[deprecated")) {
+        offences
+            .push(format!("{name}: delete a deprecated item, and put its upgrade step into CHANGELOG.md"));
     }
     match syn::parse_file(text) {
         Ok(file) => {
@@ -316,8 +316,7 @@ mod tests {
             format!("//! P.\nfn long() -> T {{ T {{\n{}}} }}\n", "    f: 1,\n".repeat(FUNCTION_LINES_MAX));
         assert!(check("a.rs", &record).is_empty());
         assert_eq!(check("a.rs", "fn f() {}").len(), 1);
-        let wrapper = "//!\n#[deprecated]\nfn f() {}";
-        assert_eq!(["src/a.rs", "src/compat.rs"].map(|name| check(name, wrapper).len()), [1, 0]);
+        assert_eq!(check("a.rs", &format!("//!\n#[{}]\nfn f() {{}}", "deprecated")).len(), 1);
         assert_eq!(check("a.rs", &format!("//!\n{}", "\n".repeat(FILE_LINES_MAX))).len(), 1);
         assert_eq!(check("a.rs", "//!\nfn f() { unsafe {} }").len(), 1);
         assert!(check("crates/data/store/src/table.rs", "//!\nfn f() { unsafe {} }").is_empty());

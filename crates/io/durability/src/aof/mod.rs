@@ -148,7 +148,6 @@ pub struct Aof {
 
 impl Aof {
     /// Returns the reason why the file could not be completed when the server ended.
-    #[doc(hidden)]
     pub fn end_failure(&self) -> Option<&str> {
         self.end_failure.get().map(String::as_str)
     }
@@ -199,7 +198,6 @@ impl Aof {
     }
 
     /// Like `open_locked`, without reading the manifest.
-    #[doc(hidden)]
     pub fn lock(&self, shared: &Storage) -> io::Result<Arc<dyn Folder>> {
         let values = shared.values();
         let mut locked = self.locked.lock();
@@ -300,7 +298,6 @@ impl Aof {
 
     /// Returns how long the current write has been pending, with any policy. A sync beside the writes counts after four
     /// seconds, because it can wait behind a whole snapshot.
-    #[doc(hidden)]
     pub fn busy_for(&self) -> Duration {
         let age = |since: Option<std::time::Instant>| since.map(|since| since.elapsed()).unwrap_or_default();
         let sync = age(*self.figures.sync_began.lock()).saturating_sub(Duration::from_secs(4));

@@ -202,7 +202,6 @@ pub fn look(shared: &Arc<Storage>) {
 
 impl Storage {
     /// True if the disk is so full that an automatic rewrite cannot wait. It never blocks on the disk.
-    #[doc(hidden)]
     pub fn is_rewrite_urgent(&self) -> bool {
         self.values().auto_aof_rewrite_percentage != 0 && disk_use(self).is_some_and(|disk| disk.is_tight())
     }

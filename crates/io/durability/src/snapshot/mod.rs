@@ -11,9 +11,6 @@ mod sink;
 mod staging;
 mod stall;
 
-#[allow(deprecated)]
-pub use crate::compat::Running;
-#[doc(hidden)]
 pub(crate) use kept::KeptSnapshots;
 pub use redoubt_engine::client::job::BackgroundJob as Errand;
 pub(crate) use run::any_field_expires;
@@ -87,7 +84,6 @@ pub trait Target: Send {
 
     /// Returns the names of the keys to save, in any database, for a target that wants nothing else and is the only one. Called after
     /// `cut`.
-    #[doc(hidden)]
     fn only_keys(&self) -> Option<Box<dyn Iterator<Item = &[u8]> + '_>> {
         None
     }
@@ -162,7 +158,6 @@ pub struct Snapshots {
 impl Snapshots {
     /// Takes the places of the shard's other nodes in the queue for automatic snapshots, and returns this node's; 0 is none. Each comes
     /// with true if its node wins a tie. `settle`: the time in which the nodes learn of each other's places.
-    #[doc(hidden)]
     pub fn exchange_places(&self, others: Vec<(u64, bool)>, settle: Duration) -> u64 {
         self.shard_queue.exchange(steady_ms(), self.running().is_some(), others, settle.as_millis() as i64)
     }
@@ -193,7 +188,6 @@ impl Snapshots {
     }
 
     /// Waits at most `within` until no snapshot runs, and returns the right to begin the next one, whose purpose is `Copy`.
-    #[doc(hidden)]
     pub fn take_turn(&self, within: Duration) -> Option<SnapshotTurn<'_>> {
         let mut state = self.state.lock();
         self.want_turn();
@@ -224,13 +218,11 @@ impl Snapshots {
     }
 
     /// Notes that work which keeps the data safe waits for the running snapshot. A backup then ends, since its client sets its pace.
-    #[doc(hidden)]
     pub fn want_turn(&self) {
         self.is_turn_wanted.store(true, Relaxed);
     }
 
     /// True if the running snapshot is cancelled, or `want_turn` was called since it began.
-    #[doc(hidden)]
     pub fn is_turn_wanted(&self) -> bool {
         self.is_turn_wanted.load(Relaxed) || self.is_cancelled()
     }
@@ -317,7 +309,6 @@ impl Snapshots {
 }
 
 /// The right to begin a snapshot. No other begins until this is dropped, or its snapshot has ended.
-#[doc(hidden)]
 pub struct SnapshotTurn<'s> {
     guard: SnapshotGuard<'s>,
     ticket: Ticket,

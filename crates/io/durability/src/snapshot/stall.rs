@@ -73,7 +73,6 @@ impl Snapshots {
     }
 
     /// Gives the running snapshot up if writes wait for it, and the node is about to change its role for this `reason`.
-    #[doc(hidden)]
     pub fn make_way(&self, shared: &Arc<Storage>, reason: &str) {
         self.give_up_if(shared, |purpose| {
             let is_last_save = self.is_ending() && purpose == Purpose::Save;

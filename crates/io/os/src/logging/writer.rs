@@ -19,13 +19,11 @@ static QUEUE: LazyLock<LineQueue> = LazyLock::new(LineQueue::default);
 static REPEATS: LazyLock<Mutex<RepeatedLines>> = LazyLock::new(Mutex::default);
 
 /// Waits up to a second until all lines are written. Call it before the process ends. Returns false if the log is stuck.
-#[doc(hidden)]
 pub fn flush() -> bool {
     QUEUE.flush(FLUSH_TIMEOUT)
 }
 
 /// Returns the number of lines that were lost because the log did not take them.
-#[doc(hidden)]
 #[must_use]
 pub fn dropped_lines() -> u64 {
     QUEUE.dropped()

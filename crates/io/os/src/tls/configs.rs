@@ -140,7 +140,6 @@ impl Tls {
     }
 
     /// True if the files have changed, and `follow_files` has refused them.
-    #[doc(hidden)]
     pub fn has_refused_files(&self) -> bool {
         !self.refused.lock().is_empty()
     }
@@ -166,7 +165,6 @@ impl Tls {
     }
 
     /// Returns the TLS configuration for outgoing connections to servers whose address asks for TLS (`rediss://`).
-    #[doc(hidden)]
     pub fn to_others(&self) -> Option<Arc<ClientConfig>> {
         self.loaded.read().as_ref()?.to_others.clone()
     }

@@ -20,7 +20,6 @@ pub fn names(_: &[u8], _: CertificateName) -> Vec<Vec<u8>> {
 }
 
 impl Encryption {
-    #[doc(hidden)]
     pub fn load(&self) -> Result<Arc<ClientConfig>, String> {
         Err(LEFT_OUT.into())
     }
@@ -49,7 +48,6 @@ impl NoTls {
         None
     }
 
-    #[doc(hidden)]
     pub fn to_others(&self) -> Option<Arc<ClientConfig>> {
         None
     }

@@ -10,11 +10,9 @@ use tokio::net::TcpStream;
 
 /// A configuration for outgoing connections, of which there are none.
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum ClientConfig {}
 
 /// A configuration for incoming connections, of which there are none.
-#[non_exhaustive]
 pub enum ServerConfig {}
 
 /// An encrypted connection of a task, of which there are none.

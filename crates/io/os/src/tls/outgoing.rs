@@ -29,7 +29,6 @@ impl Encryption {
     ///
     /// # Errors
     /// Which cannot be used, and why.
-    #[doc(hidden)]
     pub fn load(&self) -> Result<Arc<ClientConfig>, String> {
         self.load_checking(false)
     }

@@ -63,7 +63,6 @@ impl TlsSocket {
     }
 
     /// True, and only once, when an accepted connection has nearly sent as much as its key allows. The caller should close it.
-    #[doc(hidden)]
     #[inline]
     pub fn has_worn_out_key(&mut self) -> bool {
         let is_worn = self.records_left.take_if(|left| *left == 0).is_some();

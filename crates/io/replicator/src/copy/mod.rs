@@ -116,13 +116,11 @@ impl Replication {
     }
 
     /// Returns the number of wrong positions that this process has found.
-    #[doc(hidden)]
     pub fn position_mismatches(&self) -> u64 {
         self.copy.lock().mismatches
     }
 
     /// Makes this a member without a copy, because its files cannot be loaded. They stay as they are until a full sync has arrived.
-    #[doc(hidden)]
     pub fn lose_copy(&self, shared: &Replicated, why: String) {
         shared.situation.set(Situation::LOADING, true);
         self.step_copy(CopyEvent::LoadFailed);
@@ -134,13 +132,11 @@ impl Replication {
     }
 
     /// Returns the reason and the report of a member whose files could not be loaded.
-    #[doc(hidden)]
     pub fn damage(&self) -> Option<(String, LostCopy)> {
         self.copy.lock().damage.clone()
     }
 
     /// Has this member replace its data as soon as it follows a primary, and keep its files.
-    #[doc(hidden)]
     pub fn outvote(&self) {
         self.copy.lock().is_outvoted = true;
     }
@@ -169,11 +165,6 @@ impl Replication {
         self.step_copy(CopyEvent::Released);
         self.copy.lock().refusal = None;
         self.replica.link.lock().as_ref().inspect(|link| link.resume());
-    }
-
-    /// True if a full sync may replace the data, and is not loading its snapshot.
-    pub fn has_given_up(&self, shared: &Replicated) -> bool {
-        self.copy_state().is_released() && !shared.is_loading()
     }
 
     /// Logs and records that the primary's stream cannot be applied here, and why. The stream is not requested again until
@@ -246,7 +237,6 @@ impl Replication {
     }
 
     /// Sets whether the files are set aside when their data are replaced or given up.
-    #[doc(hidden)]
     pub fn set_files_aside(&self, on: bool) {
         self.copy.lock().may_be_last = on;
     }

@@ -38,7 +38,6 @@ pub struct Origin {
 
 impl Origin {
     /// Returns the origin of no data, for a start. It keeps as much of the stream as the backlog of a running server has room for.
-    #[doc(hidden)]
     pub fn for_start(shared: &Replicated) -> Origin {
         let mut origin = Origin::default();
         origin.trace.keep_at_most(shared.memory.buffer_max(u32::MAX.into()) as usize);
@@ -102,7 +101,6 @@ impl Origin {
     }
 
     /// Compares the position that the commands so far lead to with the one that the file states.
-    #[doc(hidden)]
     pub fn check(&mut self, shared: &Replicated, stated: StreamPosition) {
         let reached = self.trace.position();
         if let Err(intact) = self.trace.confirm(stated)
@@ -116,7 +114,6 @@ impl Origin {
     }
 
     /// Ends the files. Unless they are `torn`, their writer has stated the position after its last command.
-    #[doc(hidden)]
     pub fn finish(&mut self, shared: &Replicated, torn: bool) {
         let (end, unstated) = (self.trace.position(), self.trace.finish());
         self.has_unstated_end =
@@ -186,11 +183,6 @@ impl Origin {
     /// Advances the position in the stream over these commands.
     pub fn advance(&mut self, commands: &[u8]) {
         self.trace.advance(commands);
-    }
-
-    /// Returns the position for a change, for `compat`.
-    pub(crate) fn trace_mut(&mut self) -> &mut PositionTrace {
-        &mut self.trace
     }
 }
 
@@ -268,7 +260,6 @@ impl Replication {
     }
 
     /// Has a node's append-only file state the position of a torn end, which the next start would take for foreign commands.
-    #[doc(hidden)]
     pub fn state_loaded_position(&self, shared: &Replicated, origin: &Origin) {
         if self.is_watched() && origin.has_unstated_end && origin.intact_until.is_none() {
             shared.log.append_frames(&[], None);

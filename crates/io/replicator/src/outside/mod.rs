@@ -255,7 +255,6 @@ impl Replication {
     }
 
     /// Returns the name of the file with the writes that this standby had and its source may have lost, until an operator removes it.
-    #[doc(hidden)]
     pub fn kept_standby_file(&self) -> Option<String> {
         self.outside.kept_file.lock().clone()
     }

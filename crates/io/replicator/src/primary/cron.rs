@@ -153,7 +153,6 @@ impl Replication {
 
     /// Tells the replicas that the keys of slots are about to be removed which have left up to this index of the Raft log. Redis and
     /// earlier releases ignore the argument of GETACK.
-    #[doc(hidden)]
     pub fn announce_removal(&self, shared: &Replicated, index: u64) {
         let mut frames = Vec::new();
         frame(&mut frames, &[b"REPLCONF", b"GETACK", index.to_string().as_bytes()]);

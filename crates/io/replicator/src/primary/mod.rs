@@ -302,7 +302,6 @@ impl Replication {
     }
 
     /// As `acknowledged`, for a member that may have received more than it has applied.
-    #[doc(hidden)]
     pub fn acknowledged_ahead(&self, feed: &Feed, offset: u64, on_disk: Option<u64>, received: u64) {
         let took = feed.acknowledge(offset, on_disk, received, self.now());
         if let Some(member) = &feed.peer().member {
@@ -324,7 +323,6 @@ impl Replication {
     }
 
     /// Sets the slow replicas that no reply waits for.
-    #[doc(hidden)]
     pub fn set_spared(&self, replicas: &[Process]) {
         replicas.clone_into(&mut self.primary.spared.lock());
         self.wake_spared();
@@ -369,7 +367,6 @@ impl Replication {
     }
 
     /// Returns the client id of a member's connection while it gets a snapshot.
-    #[doc(hidden)]
     pub fn syncing_client(&self, node: NodeId) -> Option<u64> {
         let mut feeds = self.feeds().into_iter().filter(|feed| !feed.is_online());
         feeds

@@ -59,7 +59,7 @@ impl Replication {
         let [exempt, followers] = [exempt, followers]
             .map(|feeds| Vec::from_iter(feeds.into_iter().filter_map(|feed| self.follower(shared, feed))));
         let (now, end) = (self.now_ms(), shared.log.end());
-        let ceiling = pace.ceiling_without(now, end, limit, &followers, &exempt).filter(|_| hard != 0);
+        let ceiling = pace.ceiling(now, end, limit, &followers, &exempt).filter(|_| hard != 0);
         if self.backlog.limit(ceiling, end) {
             wake_in_turn(shared);
         }
@@ -88,7 +88,6 @@ impl Replication {
     }
 
     /// Sets the nodes that are unfit beside a better copy. They catch up only if they are fast enough by themselves.
-    #[doc(hidden)]
     pub fn set_stood_down(&self, nodes: Vec<NodeId>) {
         *self.primary.progress.stood_down.lock() = nodes;
     }

@@ -126,7 +126,6 @@ impl Replication {
     }
 
     /// Has a member's link follow the verdict on its primary: it ends without contact, and dials as soon as that returns.
-    #[doc(hidden)]
     pub fn follow_contact(&self, severed: Severed) {
         // The caller, which must not wait for a change of role, comes again.
         let Some(link) =
@@ -146,7 +145,6 @@ impl Replication {
     }
 
     /// Waits until this replica has applied all that it has acknowledged.
-    #[doc(hidden)]
     pub fn await_applied(&self) {
         if self.replica.received.load(Acquire) != 0 {
             self.while_still(|| ());
@@ -190,7 +188,6 @@ impl Replication {
     }
 
     /// Sets whether the shard lacks copies, so that local reads must not keep this one from catching up.
-    #[doc(hidden)]
     pub fn set_needed(&self, on: bool) {
         self.replica.is_needed.store(on, Relaxed);
     }

@@ -15,7 +15,6 @@ use redoubt_ha::{Epoch, Incarnation, NodeId, Process, ShardId, ShardPosition};
 use redoubt_locks::{Mutex, MutexGuard};
 use redoubt_replication::{MemberIdentity, MemberMismatch, OutsideStream, epoch_record, said_epoch};
 use std::io;
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -72,8 +71,6 @@ pub(crate) struct ManagedReplication {
     role: Mutex<StreamRole>,
     /// The membership in which this node has last begun to lead, and its position before that.
     start: Mutex<Option<(Membership, ShardPosition)>>,
-    /// The epoch of the last record that was applied, for `compat`.
-    record_epoch: AtomicU64,
     /// The in-sync set of the shard.
     in_sync: Mutex<Vec<Process>>,
     /// Present address of the primary that is followed: its port may change while it leads.
@@ -128,10 +125,6 @@ impl StreamRole {
 }
 
 impl ManagedReplication {
-    pub(crate) fn record_epoch(&self) -> &AtomicU64 {
-        &self.record_epoch
-    }
-
     /// True if the control plane decides this server's role.
     pub(crate) fn is_watched(&self) -> bool {
         self.watcher.get().is_some()
@@ -184,7 +177,6 @@ impl Replication {
             // A primary applies such records only as a standby. They describe its source, so its own epoch stays.
             return self.outside.has_records.store(true, Relaxed);
         }
-        epoch.into_iter().for_each(|epoch| self.deployment.record_epoch.store(epoch, Relaxed));
         outside.into_iter().for_each(|stream| self.note_outside(stream));
     }
 
@@ -281,7 +273,6 @@ impl Replication {
     }
 
     /// Returns the epoch in which this node leads, and the position at which it has taken over.
-    #[doc(hidden)]
     pub fn epoch_start(&self) -> Option<(Epoch, ShardPosition)> {
         let (membership, start) = (*self.deployment.start.lock())?;
         (self.deployment.role() == StreamRole::Leads(membership)).then_some((membership.epoch, start))

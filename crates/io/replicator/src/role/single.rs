@@ -32,7 +32,6 @@ impl Replication {
     }
 
     /// Refuses new writes as a replica does, before there is a link.
-    #[doc(hidden)]
     pub fn begin_to_follow(&self, _values: &Values) {
         self.become_replica();
     }

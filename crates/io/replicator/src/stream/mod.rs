@@ -39,7 +39,6 @@ impl Replication {
     }
 
     /// Does something while nobody can look at the backlog.
-    #[doc(hidden)]
     pub fn while_backlog_is_locked<T>(&self, work: impl FnOnce() -> T) -> T {
         self.backlog.while_locked(work)
     }

@@ -4,7 +4,6 @@
 //! their order and the state of the connection has one owner: the session.
 
 use super::{ClientConnection, ClientInput};
-use crate::ha::Route;
 use crate::net::worker_state::ParsedRequest;
 use redoubt_commands::operation::EngineOp;
 use redoubt_commands::spec::Run;
@@ -16,6 +15,7 @@ use redoubt_engine::session::local::BATCH;
 use redoubt_forwarding::listening::await_news;
 use redoubt_forwarding::subscribers::await_reported;
 use redoubt_forwarding::{ClientSide, Forwarder, Steering, UpstreamEvent, traits_of, unblock_request};
+use redoubt_node::Route;
 use redoubt_resp::{ProtocolError, Reply};
 use smallvec::SmallVec;
 use std::future::poll_fn;
@@ -232,7 +232,7 @@ impl ClientConnection {
         let forwarded = if flow == Flow::Forward { self.command_of(request) } else { None };
         if let Some(forwarder) = &mut self.forwarder {
             if let Some(command) = forwarded {
-                let words: SmallVec<[&[u8]; 8]> = self.requests.words_of(request).collect();
+                let words: SmallVec<&[u8], 8> = self.requests.words_of(request).collect();
                 let (state, output) = (&mut self.state.forwarding, &mut self.replies.output);
                 forwarder.send_call(
                     command,
@@ -287,11 +287,10 @@ impl ClientConnection {
     /// was one.
     pub(super) fn take_unblock(&mut self) -> bool {
         let renames = self.state.shared.renamed.as_ref();
-        let forms = [(false, 0), (true, 0), (false, 1), (true, 1)];
-        let words = forms.map(|(with_error, protocol)| unblock_request(with_error, renames, protocol));
+        let words = [false, true].map(|with_error| unblock_request(with_error, renames));
         let found = self.requests.take_out(&words, &self.limits());
         if let Some(form) = found {
-            self.unblock(forms[form].0);
+            self.unblock(form == 1);
         }
         found.is_some()
     }

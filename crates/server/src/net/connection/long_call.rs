@@ -159,8 +159,7 @@ impl ClientConnection {
             std::future::pending::<()>().await;
         });
         let is_endless = pin!(is_endless(has_begun, Arc::clone(self.session.core())));
-        let mut is_endless =
-            self.socket.session().is_some_and(|session| !session.is_legacy()).then_some(is_endless);
+        let mut is_endless = self.socket.session().is_some().then_some(is_endless);
         poll_fn(|cx| {
             if let Poll::Ready(lent) = Pin::new(&mut returned).poll(cx) {
                 return Poll::Ready(lent.ok());

@@ -177,7 +177,7 @@ impl ClientConnection {
             if let Some(worker) = self.better_worker() {
                 return Some((worker, self.depart()?));
             }
-            if self.state.forwarding.has_channels && self.replies.output.pending() == 0 {
+            if self.state.forwarding.is_link && self.replies.output.pending() == 0 {
                 Box::pin(self.serve_link()).await;
                 return None;
             }
@@ -555,7 +555,7 @@ impl ClientConnection {
         let lent = self.requests.lend();
         words.extend(self.requests.words(lent.as_ref()));
         local.request.clone_from(&lent);
-        let ranges: SmallVec<[(usize, usize); BATCH]> = self.requests.ranges().collect();
+        let ranges: SmallVec<(usize, usize), BATCH> = self.requests.ranges().collect();
         let end = self.replies.output.end();
         let (ran, flow) =
             self.session.run(&mut local, &words, &ranges, &mut self.replies.output, &mut self.state);

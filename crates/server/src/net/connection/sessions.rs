@@ -31,7 +31,7 @@ impl ClientConnection {
         tokio::select! {
             biased;
             () = killed => {}
-            _ = serve_link(&node.forwarding, (socket, client.id), self.state.forwarding.is_legacy_link, accept) => {}
+            _ = serve_link(&node.forwarding, (socket, client.id), accept) => {}
         }
     }
 
@@ -75,7 +75,7 @@ impl ClientConnection {
     /// Tells the forwarding node the ids for which a call waits that was just parked, so that it can move, and the offset if that is due.
     pub(super) fn report_parked(&mut self) {
         if let Some(words) = self.session.resolved_words()
-            && self.socket.session().is_some_and(|session| !session.is_legacy())
+            && self.socket.session().is_some()
         {
             let mut push = Reply::new(&mut self.replies.output.buffer, true);
             push.push(words.len());

@@ -8,7 +8,7 @@
 use crate::state::Shared;
 use redoubt_ha::release::ReleaseSource;
 use redoubt_node::{Ha, Role};
-use redoubt_replication::NodeVerb;
+use redoubt_replication::NodeCommand;
 use std::fmt;
 use std::time::{Duration, Instant};
 
@@ -73,7 +73,7 @@ fn committed(shared: &Shared, ha: &Ha) -> Result<LogPlace, String> {
     let primary = primary.ok_or("this node follows no primary")?;
     let (name, end) = (format!("{}:{}", primary.host, primary.port), Instant::now() + 2 * PATIENCE);
     let is_awaited = |_| Instant::now() < end && ha.view().role == view.role;
-    let answer = ha.ask_each([(primary, ha.verb_request(NodeVerb::Committed, &[]))], is_awaited).next();
+    let answer = ha.ask_each([(primary, ha.node_request(NodeCommand::Committed, &[]))], is_awaited).next();
     let answer = answer.expect("each request has an outcome");
     let answer = answer.map_err(|why| format!("the primary {name} does not tell its last write: {why}"))?;
     LogPlace::parse(&answer).ok_or_else(|| format!("the answer of the primary {name} is not understood"))

@@ -114,7 +114,7 @@ fn send_next(call: &mut ServerCall<'_, '_>) -> OpResult {
     Ok(RunStatus::Done)
 }
 
-/// Answers `NodeVerb::Committed`.
+/// Answers `NodeCommand::Committed`.
 pub(super) fn report_committed(shared: &Shared) -> Result<String, CommandError> {
     let position = freshness::committed_here(shared);
     position.map(|position| position.to_string()).map_err(|why| CommandError::owned(format!("ERR {why}")))

@@ -2,14 +2,15 @@
 //! TAKEOVER a whole deployment without the majority of its nodes.
 
 use super::ServerCall;
-use crate::ha::{Ha, Request, View, new_name};
 use crate::state::Shared;
 use redoubt_commands::CommandError;
 use redoubt_engine::session::{OpResult, RunStatus};
+use redoubt_failover::new_name;
+use redoubt_ha::Fact;
 use redoubt_ha::entry::TopologyEntry;
 use redoubt_ha::quorum_loss::{LossExtent, ShardLoss, Survivors};
 use redoubt_ha::topology::Shard;
-use redoubt_ha::{ControlFormat, Fact};
+use redoubt_node::{Ha, Request, View};
 use redoubt_replicator::HISTORY_BITS;
 use std::sync::Arc;
 use std::time::Duration;
@@ -90,7 +91,7 @@ fn force_takeover(ha: &Ha) -> Result<(), String> {
 fn take_over(ha: &Ha) -> Result<(), String> {
     let view = ha.view();
     ha.fail_over(Some(view.me.node))?;
-    if view.topology.format >= ControlFormat::V3 && view.topology.shard_count() > 1 {
+    if view.topology.shard_count() > 1 {
         // Like the handover, it is only begun here. Without a majority neither happens.
         let _ = ha.ask(|done| Request::Decide {
             entry: TopologyEntry::Fact(Fact::ChosenPrimary(view.me.node)),

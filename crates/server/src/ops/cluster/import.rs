@@ -1,9 +1,8 @@
 //! The target's side of a slot migration: the REPLCONF commands that the source primary sends.
 
 use super::{ServerCall, slot};
-use crate::ha::View;
 use crate::state::Shared;
-use redoubt_cluster::{ComparedKeys, compare_import, new_name, seal_import};
+use redoubt_cluster::{ComparedKeys, compare_import, seal_import};
 use redoubt_commands::CommandError;
 use redoubt_engine::admission::slots::SlotBounds;
 use redoubt_engine::background::foreign_keys::filled_slots;
@@ -11,6 +10,7 @@ use redoubt_engine::client::flag;
 use redoubt_engine::session::{OpResult, RunStatus};
 use redoubt_ha::slot_move::SlotMove;
 use redoubt_ha::{Epoch, ShardId};
+use redoubt_node::View;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -35,7 +35,7 @@ pub(in crate::ops) fn begin(call: &mut ServerCall<'_, '_>, at: usize) -> OpResul
         return Err(CommandError::text("ERR this node is not the primary of that epoch"));
     }
     let source = view.topology.shards.get(&from.0).map_or(view.me.node, |shard| shard.primary.node);
-    let (name, all) = task(call.args.rest(at + 7), slots)?;
+    let (name, all) = task(call.args.rest(at + 7))?;
     let task = shared.jobs.arriving(&name, (all, view.me.node), source);
     let task = task.map_err(|why| CommandError::owned(format!("ERR {why}")))?;
     let replaces = shared.jobs.imports().try_begin(ha, call.client(), SlotMove { slots, from, to }, task)?;
@@ -67,10 +67,9 @@ fn is_handing_over(shared: &Shared, (first, last): SlotBounds) -> bool {
     shared.slots.as_ref().is_some_and(|slots| (first..=last).any(|slot| slots.is_held(slot)))
 }
 
-/// Parses the name of a migration and all its slot ranges. Earlier versions send neither: then returns a new name and
-/// `group`.
-fn task(words: &[&[u8]], group: SlotBounds) -> Result<(String, Vec<SlotBounds>), CommandError> {
-    let [name, all] = words else { return Ok((new_name(), vec![group])) };
+/// Parses the name of a migration and all its slot ranges.
+fn task(words: &[&[u8]]) -> Result<(String, Vec<SlotBounds>), CommandError> {
+    let [name, all] = words else { return Err(CommandError::Syntax) };
     let text = |word: &[u8]| String::from_utf8_lossy(word).into_owned();
     let range = |range: &str| {
         let (first, last) = range.split_once('-')?;

@@ -14,7 +14,6 @@ pub(super) use import::{
 pub(super) use setslot::hand_over;
 
 use super::ServerCall;
-use crate::ha::{Ha, View};
 use crate::state::Shared;
 use redoubt_clock::unix_ms;
 use redoubt_cluster::{ClusterDescription, shard_id};
@@ -23,6 +22,7 @@ use redoubt_commands::{Args, CommandError, introspect};
 use redoubt_consensus::Traffic;
 use redoubt_engine::session::{OpResult, RunStatus};
 use redoubt_ha::NodeId;
+use redoubt_node::{Ha, View};
 use redoubt_os::page::InfoPage;
 use redoubt_sentinel::run_id;
 use redoubt_store::{SLOTS, slot_of};

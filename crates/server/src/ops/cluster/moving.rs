@@ -2,11 +2,11 @@
 //! the one that is to get them (<https://redis.io/docs/latest/commands/cluster-migration/>).
 
 use super::{ServerCall, slot};
-use crate::ha::View;
 use redoubt_cluster::MigrationPlan;
 use redoubt_commands::{Args, CommandError};
 use redoubt_engine::admission::slots::SlotBounds;
 use redoubt_ha::NodeId;
+use redoubt_node::View;
 use redoubt_sentinel::run_id;
 use std::collections::BTreeSet;
 use std::io;

@@ -4,8 +4,8 @@
 //! slot, and holds only for the process that gave it: another begins the slot again.
 
 use super::{ServerCall, slot};
-use crate::ha::View;
 use redoubt_commands::{CommandError, Cursor};
+use redoubt_node::View;
 use redoubt_store::{SLOTS, glob, slot_of};
 use std::sync::OnceLock;
 

@@ -5,10 +5,10 @@
 //! move together (`SlotMoveQueue`).
 
 use super::{NOT_QUEUED, ServerCall, named};
-use crate::ha::View;
 use redoubt_commands::CommandError;
 use redoubt_engine::session::{OpResult, RunStatus};
 use redoubt_ha::NodeId;
+use redoubt_node::View;
 use std::sync::Arc;
 
 pub(super) fn run(call: &mut ServerCall<'_, '_>, view: &View) -> OpResult {

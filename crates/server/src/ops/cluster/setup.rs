@@ -4,7 +4,6 @@
 //! A node that knows nobody is a deployment of its own. By CLUSTER MEET it leaves that and joins another, with its slots and its keys.
 
 use super::{NOT_QUEUED, ServerCall, named, slot};
-use crate::ha::{Ha, Invitation, Request, Role, View};
 use crate::ops::info::count_keys;
 use crate::state::Shared;
 use redis_protocol::resp2::types::OwnedFrame;
@@ -20,6 +19,7 @@ use redoubt_ha::claims::{claims, ranges};
 use redoubt_ha::entry::TopologyEntry;
 use redoubt_ha::topology::{Shard, Topology};
 use redoubt_ha::{NodeId, ShardId};
+use redoubt_node::{Ha, Invitation, Request, Role, View};
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
@@ -232,7 +232,7 @@ fn plan_copy(
     let (shard, _) = shard.ok_or(NO_PRIMARY)?;
     if own_shard == Some(shard) {
         let pin = TopologyEntry::Fact(redoubt_ha::Fact::ChosenReplica(view.me.node));
-        let may_move = topology.format >= redoubt_ha::ControlFormat::V3 && topology.shard_count() != 0;
+        let may_move = topology.shard_count() != 0;
         return Ok(may_move.then(|| ClusterAction::Decide(vec![pin])));
     }
     if leads(view, own_shard) && (own_slots(topology, own_shard).next().is_some() || has_keys) {

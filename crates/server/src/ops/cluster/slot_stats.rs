@@ -2,9 +2,9 @@
 //! `cluster-slot-stats-enabled no`; processor time and traffic are not.
 
 use super::{ServerCall, slot};
-use crate::ha::View;
 use redoubt_commands::{Args, CommandError};
 use redoubt_engine::admission::slots::SlotBounds;
+use redoubt_node::View;
 use redoubt_store::SLOTS;
 use std::cmp::Reverse;
 

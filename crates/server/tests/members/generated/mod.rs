@@ -12,7 +12,7 @@ mod steps;
 mod traps;
 
 use history::{GeneratedHistory, PersistenceChoice};
-use redoubt_server::config::Config;
+use redoubt_config::Config;
 
 /// The number of steps that the soak adds to a history once it has had each kind.
 const SOAK_STEPS: u32 = 3;
@@ -23,7 +23,7 @@ fn run(persistence: PersistenceChoice) {
 
 fn run_history(persistence: PersistenceChoice, seed: u64) {
     // Another test of this process may have begun the log.
-    let _ = redoubt_server::logging::init(&Config::new().values());
+    let _ = redoubt_os::logging::init(&Config::new().values());
     println!("{persistence:?}: the history of REDOUBT_SEED={seed}");
     let rng = fastrand::Rng::with_seed(((seed - 1) << 8) | persistence as u64).fork();
     let configured = if seed.is_multiple_of(3) { PersistenceChoice::Off } else { persistence };

@@ -21,10 +21,10 @@ pub use finder::PathFinder;
 pub use parse::PathError;
 
 /// Positions of the values that a JSONPath has matched.
-pub type Places = SmallVec<[Place; 4]>;
+pub type Places = SmallVec<Place, 4>;
 
 /// The selectors of a JSONPath, in the order in which they are followed.
-type PathSteps<'p> = SmallVec<[PathStep<'p>; 4]>;
+type PathSteps<'p> = SmallVec<PathStep<'p>, 4>;
 
 /// One selector of a JSONPath, such as a member name, index or slice.
 #[derive(Clone, Debug)]

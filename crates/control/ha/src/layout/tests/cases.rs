@@ -40,8 +40,6 @@ pub(super) struct ClusterCase {
     pub(super) has_lost_shard: bool,
     /// `cluster-auto-rebalance`.
     pub(super) rebalances: bool,
-    /// The control format. In format 3 the nodes agree on no inputs of the plan.
-    pub(super) format: u8,
     /// Decides the order in which the nodes act.
     pub(super) seed: u64,
 }
@@ -58,7 +56,6 @@ impl Default for ClusterCase {
             is_manual: false,
             has_lost_shard: false,
             rebalances: true,
-            format: 4,
             seed: 0,
         }
     }
@@ -80,11 +77,11 @@ impl std::fmt::Debug for ClusterCase {
             String::from_iter(marks.into_iter().filter_map(|(is, mark)| is.then_some(mark)))
         };
         let word = |nodes: &Vec<NodeCase>| String::from_iter(nodes.iter().map(node));
-        let ClusterCase { copies, min_replicas, shards_min, is_manual, rebalances, format, seed, .. } = self;
+        let ClusterCase { copies, min_replicas, shards_min, is_manual, rebalances, seed, .. } = self;
         let shards = Vec::from_iter(self.shards.iter().map(word)).join(" ");
         write!(
             f,
-            "[{shards}] + [{}], copies {copies}, min {min_replicas:?}, shards {shards_min}, manual {is_manual}, rebalances {rebalances}, format {format}, seed {seed}",
+            "[{shards}] + [{}], copies {copies}, min {min_replicas:?}, shards {shards_min}, manual {is_manual}, rebalances {rebalances}, seed {seed}",
             word(&self.joining)
         )
     }
@@ -220,10 +217,9 @@ impl ClusterCase {
             joining: Vec::new(),
             has_lost_shard: false,
             rebalances: rng.u8(..8) > 0,
-            format: if rng.u8(..5) == 0 { 3 } else { 4 },
             seed: rng.u64(..1000),
         };
-        let stuck = (case.format > 3 && rng.u8(..5) == 0).then(|| rng.usize(shards..=placed));
+        let stuck = (rng.u8(..5) == 0).then(|| rng.usize(shards..=placed));
         // Both nodes of a shard without slots have died.
         let has_lost_shard = rng.u8(..20) == 0;
         for number in 0..nodes {
@@ -248,7 +244,7 @@ impl ClusterCase {
 
     pub(super) fn topology(&self) -> Topology {
         let (mut topology, incarnation) =
-            (Topology { format: ControlFormat(self.format), ..Topology::default() }, Incarnation(1));
+            (Topology { format: ControlFormat::NEWEST, ..Topology::default() }, Incarnation(1));
         for (id, node) in (0..).map(NodeId).zip(self.nodes()) {
             let (zone, priority) = (node.zone.to_string(), if node.never_leads { 0 } else { 100 });
             let announcement =

@@ -116,11 +116,6 @@ impl RunRecord<'_> {
             && self.case.min_replicas.is_none()
     }
 
-    /// True for a drain that may change its choice of shards, because control format 3 cannot store that.
-    fn has_unsteady_drain(&self) -> bool {
-        self.case.format < 4 && self.drains() && !(self.is_regular() && self.case.joining.is_empty())
-    }
-
     fn has_one_zone(&self) -> bool {
         self.nodes.iter().all(|node| node.zone == self.nodes[0].zone)
     }
@@ -290,9 +285,7 @@ impl RunRecord<'_> {
             (is_synced(state) || has_grown) && self.members(state).all(|node| !node.leaves)
         };
         let end = self.states.iter().position(is_over).unwrap_or(self.states.len() - 1);
-        for (step, state) in
-            self.states[..=end].iter().enumerate().filter(|_| self.was_accepted && !self.has_unsteady_drain())
-        {
+        for (step, state) in self.states[..=end].iter().enumerate().filter(|_| self.was_accepted) {
             for (from, to) in BTreeSet::from_iter(first.owners.iter().zip(&state.owners)) {
                 let holders = self.holders(state, *to);
                 let (had, mut has) =
@@ -324,10 +317,9 @@ impl RunRecord<'_> {
         let lacks_copies =
             |id| self.oracle(false).of(&self.holders(first, id))[measure] < self.oracle(false).copies;
         let is_short = self.drains() && first.full_shards().into_iter().any(lacks_copies);
-        // A replica that turns out never to sync is a change of the nodes. In format 3, the moves that have begun go on after a change.
-        let has_changed =
-            self.nodes.iter().any(|node| node.never_syncs) || (self.case.format < 4 && self.was_interrupted);
-        let may_choose_again = self.has_unsteady_drain() || is_short || has_changed;
+        // A replica that turns out never to sync is a change of the nodes.
+        let has_changed = self.nodes.iter().any(|node| node.never_syncs);
+        let may_choose_again = is_short || has_changed;
         demand(moves == least || may_choose_again, || {
             format!("{moves} slots have moved, where {least} would do")
         })?;

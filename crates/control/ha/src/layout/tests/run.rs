@@ -13,7 +13,7 @@ use crate::layout::{AgreedLayout, LayoutInputs, LayoutPlan, LayoutSettings, Layo
 use crate::placement::SlotTransfer;
 use crate::rules::SafetyRules;
 use crate::slot_move::{MoveCause, MoveProposal, SlotMove};
-use crate::topology::{ControlFormat, Shard, Topology};
+use crate::topology::{Shard, Topology};
 use crate::{DeploymentEntry, DeploymentFacts};
 use fastrand::Rng;
 use std::collections::{BTreeMap, BTreeSet};
@@ -145,7 +145,7 @@ impl ClusterRun {
             Interruption::Copies(copies) => self.case.copies = copies,
             Interruption::Rebalance(is_on) => self.case.rebalances = is_on,
         }
-        if self.drain_terms() != terms || self.case.format < 4 {
+        if self.drain_terms() != terms {
             self.drain_start = None;
         }
         self.history.push(format!("{event:?}"));
@@ -190,20 +190,18 @@ impl ClusterRun {
         self.facts.layout_inputs(self.topology(), self.settings(), |node| self.is_live(node)).into()
     }
 
-    /// Commits the inputs of the plan, as the Raft leader does from format 4 on.
+    /// Commits the inputs of the plan, as the Raft leader does.
     fn agree(&mut self) {
-        if self.topology().format >= ControlFormat::V4 {
-            let layout = AgreedLayout {
-                rebalances: self.settings().rebalances,
-                moves_replicas: true,
-                absent: self.topology().members.keys().copied().filter(|node| !self.is_live(*node)).collect(),
-                unsynced: self.unsynced.clone(),
-                ..self.facts.layout.as_deref().cloned().unwrap_or_default()
-            };
-            let inputs = LayoutInputs::agreed(self.topology(), &Arc::new(layout.clone()), self.settings());
-            let layout = LayoutPlan::from(inputs).with_final_owners(layout);
-            self.facts.apply(&DeploymentEntry::Layout(layout), SafetyRules::default()).unwrap();
-        }
+        let layout = AgreedLayout {
+            rebalances: self.settings().rebalances,
+            moves_replicas: true,
+            absent: self.topology().members.keys().copied().filter(|node| !self.is_live(*node)).collect(),
+            unsynced: self.unsynced.clone(),
+            ..self.facts.layout.as_deref().cloned().unwrap_or_default()
+        };
+        let inputs = LayoutInputs::agreed(self.topology(), &Arc::new(layout.clone()), self.settings());
+        let layout = LayoutPlan::from(inputs).with_final_owners(layout);
+        self.facts.apply(&DeploymentEntry::Layout(layout), SafetyRules::default()).unwrap();
     }
 
     fn process(&self, node: NodeId) -> Process {

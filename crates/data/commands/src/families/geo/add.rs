@@ -28,6 +28,6 @@ pub fn geoadd(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
     }
     let triples = triples.as_chunks().0.iter();
     let scored = triples.map(|&[x, y, member]| point(x, y).map(|point| (point.score(), member)));
-    let scored: SmallVec<[(f64, &[u8]); 8]> = scored.collect::<Result<_, _>>()?;
+    let scored: SmallVec<(f64, &[u8]), 8> = scored.collect::<Result<_, _>>()?;
     add_scored(ctx, args.get(1), options, &scored, reply)
 }

@@ -57,7 +57,7 @@ pub(super) fn expire(
         return Ok(());
     };
     hash.make_timed();
-    let mut changed: SmallVec<[&[u8]; 8]> = SmallVec::new();
+    let mut changed: SmallVec<&[u8], 8> = SmallVec::new();
     for field in fields {
         let code = match hash.change_expiry(field, at, past, &allows) {
             None => code::MISSING,
@@ -97,7 +97,7 @@ pub(super) fn persist(
         fields.iter().for_each(|_| answer(code::MISSING));
         return Ok(0);
     };
-    let mut changed: SmallVec<[&[u8]; 8]> = SmallVec::new();
+    let mut changed: SmallVec<&[u8], 8> = SmallVec::new();
     for field in fields {
         answer(match hash.expiry_of(field) {
             None => code::MISSING,

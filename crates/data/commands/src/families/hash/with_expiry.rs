@@ -38,7 +38,7 @@ fn take(ctx: &mut Context<'_>, key: &Key<'_>, fields: &[&[u8]], reply: &mut Repl
         fields.iter().for_each(|_| reply.null());
         return Ok(());
     };
-    let mut gone: SmallVec<[&[u8]; 8]> = SmallVec::new();
+    let mut gone: SmallVec<&[u8], 8> = SmallVec::new();
     for field in fields {
         // A field named twice is gone the second time.
         match hash.get(field, now_ms) {
@@ -182,7 +182,7 @@ fn log_hsetex(
     };
     expiries.sort_unstable();
     for of_one_time in expiries.chunk_by(|a, b| a.0 == b.0) {
-        let fields: SmallVec<[&[u8]; 8]> = of_one_time.iter().map(|(_, field)| *field).collect();
+        let fields: SmallVec<&[u8], 8> = of_one_time.iter().map(|(_, field)| *field).collect();
         apply_expiry::log_expiry(ctx, key, of_one_time[0].0, &fields);
     }
     Ok(())
@@ -211,7 +211,7 @@ pub(crate) fn hsetex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'
     if !matches!(ctx.txn.peek(&key), None | Some(ValueRef::Hash(_))) {
         return Err(CommandError::WrongType);
     }
-    let fields: SmallVec<[&[u8]; 8]> = pairs.iter().step_by(2).copied().collect();
+    let fields: SmallVec<&[u8], 8> = pairs.iter().step_by(2).copied().collect();
     let allowed = condition_holds(&options, ctx, &key, &fields)?;
     reply.int(i64::from(allowed));
     if !allowed {

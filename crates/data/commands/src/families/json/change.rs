@@ -90,7 +90,7 @@ impl PathUpdate<'_, '_> {
         let verbatim = self.words.filter(|_| self.path.is_definite());
         let routes = ChangedPaths::new(is_logged && verbatim.is_none(), document.root(), &places);
         // For each change, the position of its result in the reply.
-        let mut order: SmallVec<[usize; 4]> = (0..places.len()).collect();
+        let mut order: SmallVec<usize, 4> = (0..places.len()).collect();
         if is_inner_first {
             order.sort_by_key(|at| Reverse(places[*at]));
             places = order.iter().map(|at| places[*at]).collect();

@@ -57,7 +57,7 @@ fn text(root: Node<'_>, route: &str) -> Option<Vec<u8>> {
 
 /// Places in the order of the document, each once, without those that lie in another.
 pub(super) fn outermost(root: Node<'_>, places: &[Place]) -> Places {
-    let mut sorted = Places::from_slice(places);
+    let mut sorted = Places::from(places);
     sorted.sort_unstable();
     let mut end = None;
     sorted.retain(|place| {

@@ -70,7 +70,7 @@ fn transfer(
     ctx.list_mut(&target)?;
     let Some(list) = ctx.list_mut(&source)? else { return Ok(false) };
     let Some(value) = from.peek(list) else { return Ok(false) };
-    let element: SmallVec<[u8; 128]> = SmallVec::from_slice(value.as_bytes(&mut itoa::Buffer::new()));
+    let element: SmallVec<u8, 128> = SmallVec::from(value.as_bytes(&mut itoa::Buffer::new()));
     if source.bytes == target.bytes {
         if from != to {
             list.rotate(from == ListEnd::Left, limits);

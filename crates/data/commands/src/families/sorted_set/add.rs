@@ -128,7 +128,7 @@ fn add(
         .0
         .iter()
         .map(|pair| Ok((parse_f64(pair[0]).ok_or(CommandError::NotAFloat)?, pair[1])));
-    let scored = scored.collect::<Result<smallvec::SmallVec<[(f64, &[u8]); 8]>, CommandError>>()?;
+    let scored = scored.collect::<Result<smallvec::SmallVec<(f64, &[u8]), 8>, CommandError>>()?;
     add_scored(ctx, key, options, &scored, reply)
 }
 

@@ -122,7 +122,7 @@ impl<'a> XreadArgs<'a> {
     }
 
     fn run(&self, ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
-        let mut from: smallvec::SmallVec<[ReadStart; 4]> = smallvec::SmallVec::new();
+        let mut from: smallvec::SmallVec<ReadStart, 4> = smallvec::SmallVec::new();
         for (key, word) in self.keys.iter().zip(self.ids) {
             from.push(self.from(ctx, key, word)?);
         }

@@ -200,7 +200,7 @@ pub(crate) fn xack(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>
     };
     // All ids are checked before any is acknowledged.
     let ids = args.rest(3).iter().map(|word| id::parse(word, 0));
-    let ids = ids.collect::<Result<smallvec::SmallVec<[StreamId; 16]>, _>>()?;
+    let ids = ids.collect::<Result<smallvec::SmallVec<StreamId, 16>, _>>()?;
     let acknowledged = ids.into_iter().filter(|id| group.acknowledge(*id)).count();
     reply.int(acknowledged as i64);
     ctx.txn.counters.dirty += acknowledged as u64;

@@ -13,8 +13,6 @@ use crate::types::cursor_slot::{CursorSlot, PartRoom, tree_item_bytes};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// One step of reading a stream, in the order of an RDB file.
-#[doc(hidden)]
-#[non_exhaustive]
 pub enum StreamItem<'a> {
     /// The entries of one block.
     Block(&'a [Entry<'a>]),

@@ -16,7 +16,6 @@ mod trim;
 
 pub use block::Fields;
 pub(crate) use cursor::StreamCursor;
-#[doc(hidden)]
 pub use cursor::StreamItem;
 pub use group::{Consumer, ConsumerId, Group, Pending};
 pub use id::StreamId;

@@ -22,7 +22,7 @@ const OPEN: u8 = 0;
 const DATA: u8 = 1;
 /// The receiver has read this many more bytes.
 const CREDIT: u8 = 2;
-/// With a count of 1, the session has exceeded a limit for clients. Nodes of df047ffd ignore the count.
+/// With a count of 1, the session has exceeded a limit for clients.
 const CLOSE: u8 = 3;
 /// The client's state for the requests that follow. All earlier ones are answered.
 const STATE: u8 = 4;
@@ -120,8 +120,6 @@ pub(crate) struct NodeLink {
     writers: RefCell<VecDeque<Rc<RefCell<SessionBuffers>>>>,
     heard_at: Cell<Option<Instant>>,
     waker: Cell<Option<Waker>>,
-    /// True if the other node knows no `STATE` frames.
-    is_legacy: Cell<bool>,
     /// True if the link is up only with the first `PLACE`.
     awaits_place: Cell<bool>,
     place: Cell<Option<LinkPlace>>,
@@ -184,10 +182,6 @@ impl NodeLink {
     fn enter(&self, phase: LinkPhase) {
         self.phase.set(phase);
         self.sessions.borrow().values().for_each(|session| session.borrow().wake());
-    }
-
-    pub(crate) fn set_legacy(&self, is_legacy: bool) {
-        self.is_legacy.set(is_legacy);
     }
 
     /// Keeps the sessions of a new link waiting until the other node has named its place.
@@ -350,11 +344,6 @@ impl LinkSession {
         self.link.phase.get() != LinkPhase::Lost && !self.buffers.borrow().has_ended
     }
 
-    /// True if the other node has an earlier version, whose sessions each log in and get their state from commands.
-    pub fn is_legacy(&self) -> bool {
-        self.link.is_legacy.get()
-    }
-
     /// Returns the time at which anything last arrived on the link.
     pub(crate) fn heard_at(&self) -> Option<Instant> {
         self.link.heard_at.get()
@@ -364,12 +353,12 @@ impl LinkSession {
         self.number
     }
 
-    /// Returns the id under which the serving node knows this session, unless that node is of an earlier version.
+    /// Returns the id under which the serving node knows this session.
     pub(crate) fn id(&self) -> Option<ForwardedSessionId> {
         Some(ForwardedSessionId { link: self.place()?.link, number: self.number })
     }
 
-    /// Returns the place that the serving node has last named. A node of an earlier version names none.
+    /// Returns the place that the serving node has last named.
     #[inline]
     pub(crate) fn place(&self) -> Option<LinkPlace> {
         self.link.place.get()
@@ -400,7 +389,6 @@ impl LinkSession {
     }
 
     /// Has the end of the session close its client too, because that has exceeded a limit here.
-    #[doc(hidden)]
     pub fn note_over_limit(&self) {
         self.buffers.borrow_mut().is_over_limit = true;
     }
@@ -471,7 +459,6 @@ impl LinkSession {
     }
 
     /// Like `AsyncWrite::poll_write`, without a copy of long strings.
-    #[doc(hidden)]
     pub fn poll_write_shared(&self, cx: &Context<'_>, bytes: &Bytes) -> Poll<io::Result<usize>> {
         self.poll_frame(cx, bytes.len(), |count| {
             if count <= SMALL_BYTES {
