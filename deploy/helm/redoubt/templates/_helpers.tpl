@@ -108,16 +108,6 @@ the nodes can leave during a rollback to that mode. */}}
 {{- range $spec.ports }}{{ if eq .name "redis" }}{{ .port }}{{ end }}{{ end -}}
 {{- end }}
 
-{{- /* Whether an upgrade keeps the pinned image of nodes that run without the service port. That image may not know the port. */}}
-{{- define "redoubt.keepsImage" -}}
-{{- if or .Values.image.tag .Values.image.digest -}}
-{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "redoubt.name" .) | default dict -}}
-{{- range dig "spec" "template" "spec" "containers" list $set -}}
-{{- if and (eq .image (include "redoubt.image" $)) (has "--ha-announce-peers" .args) (not (has "--ha-service-port" .args)) }}yes{{ end -}}
-{{- end -}}
-{{- end -}}
-{{- end }}
-
 {{- /* Whether the pods have the service port. */}}
 {{- define "redoubt.asPrimary" -}}
 {{- $wanted := dig "asPrimary" "auto" .Values.service | toString -}}
@@ -127,7 +117,7 @@ the nodes can leave during a rollback to that mode. */}}
 {{- else if and (eq (include "redoubt.kind" .) "ha") (not .isWitness) (ne $wanted "false") -}}
 {{- $own := printf "%s\n%s" (regexReplaceAll "(?m)^\\s*#.*" .Values.config "") (toJson (list .Values.container .Values.pod)) -}}
 {{- $conflicts := regexMatch "(?i)ha-route\\W+(off|redirect)|port\\W+6380\\b|ha-service-port" $own -}}
-{{- if or (eq $wanted "true") (not (or $conflicts (include "redoubt.keepsImage" .))) }}yes{{ end -}}
+{{- if or (eq $wanted "true") (not $conflicts) }}yes{{ end -}}
 {{- end -}}
 {{- end }}
 

@@ -19,7 +19,7 @@ args:
   - $(POD_NAME).{{ $peers }}:16379
   {{- end }}
   {{- if $asPrimary }}
-  # Not in the ConfigMap, which older pods read too when their container restarts.
+  # Not in the ConfigMap, which the pods of the former revision read too when their container restarts.
   - --ha-service-port
   - "6380"
   {{- end }}
@@ -35,7 +35,7 @@ env:
   # Kubernetes copies this label from the pod's machine where it is set to.
   - name: REDOUBT_ZONE
     valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
-  # The server waits where Kubernetes cannot. Older images ignore a variable, and would refuse an argument.
+  # The server waits where Kubernetes cannot.
   - {name: REDOUBT_DRAIN_DELAY, value: {{ $canSleep | ternary 0 (mul .Values.drainSeconds 1000) | quote }}}
   {{- $cached := kindIs "invalid" .Values.dnsCacheSeconds | ternary 35 .Values.dnsCacheSeconds }}
   - {name: REDOUBT_DNS_CACHE, value: {{ mul 1000 (min $cached (div (include "redoubt.grace" .) 3)) | quote }}}
