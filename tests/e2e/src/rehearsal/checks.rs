@@ -42,6 +42,8 @@ pub struct Finding {
     pub check: Check,
     /// The node, if the violation is that of one node or of its clients.
     pub node: Option<usize>,
+    /// The time for which a client was slow or got one kind of error, if the violation is of that kind.
+    pub span: Option<Range<Duration>>,
     /// The facts.
     pub text: String,
 }
@@ -52,25 +54,19 @@ pub fn judge(seen: &Observations) -> Vec<Finding> {
 }
 
 /// Returns a finding for each node of which `fault` has something to say.
-fn of_nodes(
-    check: Check,
-    seen: &Observations,
-    exempt: &[usize],
-    fault: impl Fn(&NodeUsage) -> Option<String>,
-) -> Vec<Finding> {
-    let nodes = seen.nodes.iter().enumerate().filter(|(node, _)| !exempt.contains(node));
+fn of_nodes(check: Check, seen: &Observations, fault: impl Fn(&NodeUsage) -> Option<String>) -> Vec<Finding> {
     let finding = |(node, usage)| {
-        Some(Finding { check, node: Some(node), text: format!("node {node} {}", fault(usage)?) })
+        Some(Finding { check, node: Some(node), span: None, text: format!("node {node} {}", fault(usage)?) })
     };
-    nodes.filter_map(finding).collect()
+    seen.nodes.iter().enumerate().filter_map(finding).collect()
 }
 
 fn of_deployment(check: Check, texts: impl IntoIterator<Item = String>) -> Vec<Finding> {
-    texts.into_iter().map(|text| Finding { check, node: None, text }).collect()
+    texts.into_iter().map(|text| Finding { check, node: None, span: None, text }).collect()
 }
 
 fn memory(seen: &Observations) -> Vec<Finding> {
-    of_nodes(Check::Memory, seen, &seen.timeline.released, |usage| {
+    of_nodes(Check::Memory, seen, |usage| {
         let (peak, machine) = (usage.peak_bytes >> 20, seen.machine_bytes >> 20);
         (usage.peak_bytes > seen.machine_bytes)
             .then(|| format!("took {peak} MB of a machine of {machine} MB"))
@@ -78,33 +74,58 @@ fn memory(seen: &Observations) -> Vec<Finding> {
 }
 
 fn disk(seen: &Observations) -> Vec<Finding> {
-    of_nodes(Check::Disk, seen, &seen.timeline.filled_disks, |usage| {
+    let mut findings = of_nodes(Check::Disk, seen, |usage| {
         // A node deletes a file that finds no space, perhaps before the next sample.
         let is_full = usage.disk_peak_bytes + FULL_DISK_BYTES > usage.disk_bytes
             || usage.has_logged("No space left on device");
         is_full.then(|| format!("filled its disk of {} MB", usage.disk_bytes >> 20))
-    })
+    });
+    findings.retain(|finding| finding.node.is_none_or(|node| !seen.timeline.filled_disks.contains(&node)));
+    findings
 }
 
 fn service(seen: &Observations) -> Vec<Finding> {
     let failed = seen.failed_procedures.iter().filter(|_| seen.timeline.outages.is_empty());
     let mut findings = of_deployment(Check::Service, failed.chain(&seen.failed_backups).cloned());
     for client in &seen.clients {
-        let (node, spans) = (client.node, seen.timeline.served_spans(client.node));
-        let is_served = |time: &Range<Duration>| {
-            spans.iter().any(|span| span.start <= time.start && time.end <= span.end)
-        };
-        let error = client.errors.iter().find(|(time, _)| is_served(time));
-        let error = error.map(|(_, text)| format!("a client of node {node} got an error: {text}"));
-        let slow = worst_window(seen, client)
-            .filter(|(percent, _)| *percent < 50 && seen.timeline.released.is_empty());
-        let slow = slow.map(|(percent, start)| {
-            format!("at {}, a client of node {node} fell to {percent}% of its rate", time_of_day(start))
-        });
-        let texts = error.into_iter().chain(slow);
-        findings.extend(texts.map(|text| Finding { check: Check::Service, node: Some(node), text }));
+        for (span, fate) in errors(seen, client).into_iter().chain(stalls(seen, client)) {
+            let (start, length, node) = (time_of_day(span.start), span.end - span.start, client.node);
+            let text = format!("at {start}, for {length:.1?}, a client of node {node} {fate}");
+            findings.push(Finding { check: Check::Service, node: Some(node), span: Some(span), text });
+        }
     }
     findings
+}
+
+/// Returns all errors that a client got while it had to be served. Equal ones that follow each other within a window count as one.
+fn errors(seen: &Observations, client: &ClientRecord) -> Vec<(Range<Duration>, String)> {
+    let spans = seen.timeline.served_spans(client.node);
+    let is_served =
+        |time: &Range<Duration>| spans.iter().any(|span| span.start <= time.start && time.end <= span.end);
+    let errors = Vec::from_iter(client.errors.iter().filter(|(time, _)| is_served(time)));
+    let runs = errors.chunk_by(|one, next| one.1 == next.1 && next.0.start < one.0.end + WINDOW);
+    runs.map(|run| (run[0].0.start..run[run.len() - 1].0.end, format!("got an error: {}", run[0].1)))
+        .collect()
+}
+
+/// Returns all times in which a client was too slow. Slow windows that overlap count as one, and so do those of one standstill.
+fn stalls(seen: &Observations, client: &ClientRecord) -> Vec<(Range<Duration>, String)> {
+    let is_slow = |(percent, start): &(u32, Duration)| {
+        *percent < if *start < seen.timeline.released_until { 1 } else { 50 }
+    };
+    let mut stalls = Vec::<(Range<Duration>, u32)>::new();
+    for span in seen.timeline.served_spans(client.node) {
+        for (percent, start) in rates(seen, client, &span).into_iter().filter(is_slow) {
+            // No window begins during a standstill, so only the next reply shows its end.
+            let next_reply = client.acknowledged.iter().find(|time| **time > start);
+            let end = next_reply.map_or(span.end, |time| span.end.min(*time)).max(start + WINDOW);
+            match stalls.last_mut().filter(|(last, _)| start <= last.end) {
+                Some((last, lowest)) => (last.end, *lowest) = (last.end.max(end), percent.min(*lowest)),
+                None => stalls.push((start..end, percent)),
+            }
+        }
+    }
+    stalls.into_iter().map(|(span, percent)| (span, format!("fell to {percent}% of its rate"))).collect()
 }
 
 /// Returns a time of the record as the logs of the nodes have it, in UTC.
@@ -121,24 +142,28 @@ fn time_of_day(time: Duration) -> String {
 }
 
 /// Returns a client's lowest rate while it had to be served, in percent of its usual one, and the start of that window.
+pub fn worst_window(seen: &Observations, client: &ClientRecord) -> Option<(u32, Duration)> {
+    seen.timeline.served_spans(client.node).iter().flat_map(|span| rates(seen, client, span)).min()
+}
+
+/// Returns a client's rate in each window of a span, in percent of its usual one, and the start of that window.
 ///
 /// All machines share the processors of one computer, also with other programs. So the time in which a node has waited for a
 /// processor does not count, up to three quarters of a window.
-pub fn worst_window(seen: &Observations, client: &ClientRecord) -> Option<(u32, Duration)> {
+fn rates(seen: &Observations, client: &ClientRecord, span: &Range<Duration>) -> Vec<(u32, Duration)> {
     let percent = |(window, replies): (Range<Duration>, usize)| {
         let waited = seen.nodes.iter().map(|node| node.processor_wait(&window)).max().unwrap_or_default();
         let time = WINDOW.saturating_sub(waited).max(WINDOW / 4);
         let percent = replies as f64 * 100.0 / (f64::from(client.usual_rate) * time.as_secs_f64());
         (percent.min(100.0) as u32, window.start)
     };
-    let spans = seen.timeline.served_spans(client.node);
-    spans.iter().flat_map(|span| windows(&client.acknowledged, span)).map(percent).min()
+    windows(&client.acknowledged, span).into_iter().map(percent).collect()
 }
 
 /// Returns the windows of a span that begin with it or at one of these sorted times, each with the number of times in it.
 fn windows(times: &[Duration], span: &Range<Duration>) -> Vec<(Range<Duration>, usize)> {
     let until = |end: Duration| times.partition_point(|time| *time <= end);
-    let starts = times.iter().filter(|time| span.contains(time)).chain([&span.start]);
+    let starts = [&span.start].into_iter().chain(times.iter().filter(|time| span.contains(time)));
     let windows = starts.map(|start| *start..*start + WINDOW).filter(|window| window.end <= span.end);
     windows.map(|window| (window.clone(), until(window.end) - until(window.start))).collect()
 }
@@ -173,7 +198,7 @@ fn healing(seen: &Observations) -> Vec<Finding> {
 }
 
 fn log(seen: &Observations) -> Vec<Finding> {
-    of_nodes(Check::Log, seen, &seen.timeline.released, |usage| {
+    of_nodes(Check::Log, seen, |usage| {
         let seconds = Vec::from_iter(usage.log.chunk_by(|one, next| one.0.as_secs() == next.0.as_secs()));
         let is_flood = |run: &&[&[(Duration, String)]]| {
             let mut seconds = (run[0][0].0.as_secs()..).zip(*run);
@@ -262,6 +287,33 @@ mod tests {
         assert_finds(&[], |seen| {
             fail(seen);
             seen.timeline.pauses.push(at(3_000)..at(4_500));
+        });
+    }
+
+    #[test]
+    fn each_stall_and_each_run_of_errors_is_a_finding_with_its_whole_time() {
+        let mut seen = quiet();
+        stall(&mut seen.clients[2], 1_000..2_500);
+        stall(&mut seen.clients[2], 6_000..10_000);
+        let errors = [(100, "ONE"), (200, "ONE"), (300, "OTHER"), (5_000, "OTHER")];
+        seen.clients[2].errors = errors.map(|(time, text)| (at(time)..at(time + 10), text.into())).into();
+        let spans = Vec::from_iter(judge(&seen).into_iter().filter_map(|finding| finding.span));
+        let expected = [100..210, 300..310, 5_000..5_010, 0..2_900, 5_000..10_000];
+        assert_eq!(spans, expected.map(|span| at(span.start)..at(span.end)));
+    }
+
+    #[test]
+    fn the_released_program_excuses_only_a_low_rate_and_only_while_it_runs() {
+        for (span, expected) in
+            [(2_000..3_500, &[][..]), (2_000..4_100, &[Check::Service]), (6_000..7_500, &[Check::Service])]
+        {
+            assert_finds(expected, |seen| {
+                seen.timeline.released_until = at(5_000);
+                stall(&mut seen.clients[2], span);
+            });
+        }
+        assert_finds(&[Check::Memory], |seen| {
+            (seen.timeline.released_until, seen.nodes[1].peak_bytes) = (at(5_000), 10)
         });
     }
 

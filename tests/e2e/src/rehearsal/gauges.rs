@@ -1,9 +1,14 @@
-//! A thread that samples the memory, the disk, the log and the waits for a processor of each node.
+//! Threads that sample the memory, the disk, the log, the snapshots and the waits for a processor of each node.
 
-use super::observations::{NODES, NodeUsage, now};
+use super::machines::{CLIENT_TIMEOUT, log_in};
+use super::observations::{NODES, NodeUsage, SnapshotSample, now};
+use crate::facts::InfoHa;
+use anyhow::Result;
+use redoubt_tests::TestClient;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
@@ -13,8 +18,8 @@ const INTERVAL: Duration = Duration::from_millis(25);
 
 /// The time between two looks at all threads of a node.
 const THREADS_INTERVAL: Duration = Duration::from_millis(200);
-/// The time before a scene from which `earlier_log` has the lines.
-const EARLIER: Duration = Duration::from_secs(15);
+/// The time between two requests for a node's INFO.
+const INFO_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The gauges of one node.
 #[derive(Debug)]
@@ -73,7 +78,7 @@ impl Gauge {
     }
 }
 
-/// The gauges of all nodes. Their thread ends when they are dropped.
+/// The gauges of all nodes. Their threads end when they are dropped.
 #[derive(Debug)]
 pub struct Gauges(Arc<Mutex<Vec<Gauge>>>);
 
@@ -88,6 +93,20 @@ impl Gauges {
             }
         });
         gauges
+    }
+
+    /// Begins to ask a node whether it writes a snapshot. That takes a thread for each node, because a sick one may not answer.
+    pub fn watch_snapshots(&self, node: usize, address: SocketAddr) {
+        let (shared, mut link) = (Arc::downgrade(&self.0), None);
+        std::thread::spawn(move || {
+            loop {
+                let sample = ask_for_snapshot(&mut link, address).unwrap_or_default();
+                let Some(all) = Weak::upgrade(&shared) else { return };
+                all.lock().expect("sampling does not panic")[node].usage.snapshots.extend(sample);
+                drop(all);
+                std::thread::sleep(INFO_INTERVAL);
+            }
+        });
     }
 
     /// Takes a last sample of a node's process, and watches this one from now on.
@@ -108,12 +127,7 @@ impl Gauges {
             // Resets VmHWM. A process that has ended has none.
             let _ = fs::write(format!("/proc/{process}/clear_refs"), "5");
         }
-        std::array::from_fn(|node| {
-            let usage = &mut gauges[node].usage;
-            let lines = usage.earlier_log.iter().chain(&usage.log);
-            let earlier_log = lines.filter(|(time, _)| *time + EARLIER > now()).cloned().collect();
-            std::mem::replace(usage, NodeUsage { earlier_log, ..NodeUsage::default() })
-        })
+        std::array::from_fn(|node| std::mem::take(&mut gauges[node].usage))
     }
 
     fn sample(&self) -> MutexGuard<'_, Vec<Gauge>> {
@@ -121,6 +135,18 @@ impl Gauges {
         gauges.iter_mut().for_each(Gauge::sample);
         gauges
     }
+}
+
+/// Returns a sample if the node writes a snapshot. Connects if there is no `link`, and leaves none after an error.
+fn ask_for_snapshot(link: &mut Option<TestClient>, address: SocketAddr) -> Result<Option<SnapshotSample>> {
+    let mut client = link.take().map_or_else(|| log_in(address), Ok)?;
+    let asked = now();
+    let info = InfoHa::read(&client.call_within(&["INFO", "memory", "persistence"], CLIENT_TIMEOUT)?)?;
+    *link = Some(client);
+    // The first field covers all snapshots but rewrites.
+    let is_running =
+        ["rdb_bgsave_in_progress", "aof_rewrite_in_progress"].iter().any(|name| info.get(name) == "1");
+    Ok(is_running.then(|| SnapshotSample { time: asked..now(), used_bytes: info.number("used_memory") }))
 }
 
 /// Returns the free space of the file system that has this path, or 0 if that is gone.

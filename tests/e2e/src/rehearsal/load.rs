@@ -84,6 +84,13 @@ impl Load {
         }
     }
 
+    /// Returns the size of the largest value whose kind has no cursor.
+    pub fn largest_copy_bytes(&self) -> u64 {
+        let copied =
+            self.ledgers.iter().map(|ledger| &ledger.series).filter(|series| !series.kind.has_cursor);
+        copied.map(Series::value_bytes).max().unwrap_or(0)
+    }
+
     /// True if each client has had a write acknowledged after this time.
     pub fn has_served_all_since(&self, time: Duration) -> bool {
         self.journals.iter().all(|journal| {

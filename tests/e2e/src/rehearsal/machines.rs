@@ -84,6 +84,7 @@ impl Machines {
             disks.push(disk);
         }
         let (gauges, folder, owned_folder) = (Gauges::start(gauges), folder.0.clone(), Some(folder));
+        (0..NODES).for_each(|node| gauges.watch_snapshots(node, nodes[node].address()));
         Ok(Some(Machines {
             nodes,
             network,

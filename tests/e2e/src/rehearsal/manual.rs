@@ -27,6 +27,11 @@ pub fn maxmemory(machine_bytes: u64) -> u64 {
     machine_bytes / 100 * percent.expect("maxmemory is a share of the machine")
 }
 
+/// Returns the ceiling of sizing.md for a machine with so much memory.
+pub fn ceiling(machine_bytes: u64) -> u64 {
+    maxmemory(machine_bytes).midpoint(machine_bytes).max(machine_bytes / 8 * 7)
+}
+
 /// Returns the size of the disk for so many bytes of data.
 pub fn disk_bytes(data_bytes: u64) -> u64 {
     DISK_FACTOR * data_bytes.max(SMALLEST_REWRITE)

@@ -32,7 +32,6 @@ use plan::{Act, Scene};
 use redoubt_tests::needs;
 use redoubt_tests::server::our_program;
 use stage::Stage;
-use std::path::PathBuf;
 
 /// Plays the acts of this seed, and prints a line for each scene and for each finding. Skips if this computer lacks the means.
 ///
@@ -43,7 +42,7 @@ pub fn run() -> Result<()> {
     let (mut failures, mut played, mut has_rewritten) = (Vec::new(), Vec::new(), false);
     let acts = plan::acts()?;
     // Before anything is played: the runner starts the test again once it has built the released program.
-    if acts.iter().any(Act::begins_with_upgrade) && released_program().is_none() {
+    if acts.iter().any(Act::begins_with_upgrade) && needs::released_server().is_none() {
         return Ok(());
     }
     for act in acts {
@@ -82,7 +81,7 @@ pub fn run() -> Result<()> {
 /// # Errors
 /// When the deployment cannot be set up, or a scene cannot be played.
 pub fn perform(act: &Act, mut review: impl FnMut(&Scene, &Observations) -> bool) -> Result<bool> {
-    let released = act.begins_with_upgrade().then(released_program);
+    let released = act.begins_with_upgrade().then(needs::released_server);
     if released == Some(None) {
         return Ok(false);
     }
@@ -112,8 +111,8 @@ pub fn perform(act: &Act, mut review: impl FnMut(&Scene, &Observations) -> bool)
         let seen = scene::play(&mut stage, scene).with_context(|| format!("playing {}", scene.name()))?;
         let seen = Observations {
             machine_bytes: act.machine_bytes,
-            data_bytes: act.data_bytes(),
-            largest_value_bytes: largest.value_bytes(),
+            ceiling_bytes: manual::ceiling(act.machine_bytes),
+            largest_copy_bytes: stage.load.largest_copy_bytes(),
             ..seen
         };
         println!("{:44} {:5.1} s  {}", scene.name(), (now() - began).as_secs_f64(), figures(&seen));
@@ -121,10 +120,6 @@ pub fn perform(act: &Act, mut review: impl FnMut(&Scene, &Observations) -> bool)
     }
     stage.machines.keeps_logs = !has_passed || std::env::var_os("REDOUBT_E2E_KEEP").is_some();
     Ok(true)
-}
-
-fn released_program() -> Option<PathBuf> {
-    needs::variable("REDOUBT_RELEASED")
 }
 
 /// Returns the figures of a scene, with those of each node where they differ.

@@ -18,10 +18,10 @@ pub struct Observations {
     pub events: Vec<&'static str>,
     /// The memory of each machine.
     pub machine_bytes: u64,
-    /// The memory that the data take.
-    pub data_bytes: u64,
-    /// The size of the largest value.
-    pub largest_value_bytes: u64,
+    /// The memory in use up to which a node lets a snapshot keep old values.
+    pub ceiling_bytes: u64,
+    /// The size of the largest value that a write during a snapshot has to copy, because its kind has no cursor.
+    pub largest_copy_bytes: u64,
     /// The faults that the test has caused, and when.
     pub timeline: Timeline,
     /// The use of each machine.
@@ -53,9 +53,9 @@ pub struct Timeline {
     pub outages: Vec<(usize, Range<Duration>)>,
     /// The nodes whose disks the test has filled.
     pub filled_disks: Vec<usize>,
-    /// The nodes that have run the released program. The checks judge neither its memory and its log, nor the rates of clients,
-    /// because the tests build it without optimization.
-    pub released: Vec<usize>,
+    /// The time at which the last process of the released program has ended, or zero if none has run. The tests build that program
+    /// without optimization, and each write passes through all nodes, so until then it sets the rate of all clients.
+    pub released_until: Duration,
 }
 
 impl Timeline {
@@ -103,8 +103,17 @@ pub struct NodeUsage {
     pub processor_waits: Vec<(Duration, Duration)>,
     /// The lines of its log, each with the time at which it was seen.
     pub log: Vec<(Duration, String)>,
-    /// The lines of the last seconds before the scene. Work that has begun then may still hold memory.
-    pub earlier_log: Vec<(Duration, String)>,
+    /// The looks at the node that have found a snapshot under way.
+    pub snapshots: Vec<SnapshotSample>,
+}
+
+/// The reply to INFO of a node that writes a snapshot, to a file, a replica or a backup.
+#[derive(Clone, Debug)]
+pub struct SnapshotSample {
+    /// The time from the request until the reply.
+    pub time: Range<Duration>,
+    /// The node's `used_memory`.
+    pub used_bytes: u64,
 }
 
 impl NodeUsage {

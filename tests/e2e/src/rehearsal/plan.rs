@@ -217,8 +217,7 @@ fn draw_scene(rng: &mut Rng) -> Scene {
         lasts,
         tests_verdict: allows_trial && (is_sickness || rng.bool()),
         extent: if rng.u8(..4) == 0 { Extent::Whole } else { Extent::Sample },
-        // The released program promises no moment.
-        backup: rng.choice(BackupPace::ALL).filter(|_| first.name != UPGRADE),
+        backup: rng.choice(BackupPace::ALL),
     }
 }
 

@@ -3,7 +3,7 @@
 use super::{Effect, Event, Role, UPGRADE};
 use crate::rehearsal::backups;
 use crate::rehearsal::checks::FAILOVER_TIME;
-use crate::rehearsal::observations::NODES;
+use crate::rehearsal::observations::{NODES, now};
 use crate::rehearsal::stage::Stage;
 use crate::rehearsal::tools::options_for;
 use anyhow::Result;
@@ -119,11 +119,11 @@ fn start_after_stop(stage: &mut Stage, node: usize) -> Result<()> {
 
 /// Restarts one node after the other with the program under test.
 fn upgrade(stage: &mut Stage, first: usize) -> Result<()> {
-    stage.seen.timeline.released.extend(0..NODES);
     for node in (first..first + NODES).map(|node| node % NODES) {
         stage.harm(node);
         begin_stop(stage, node)?;
         start_after_stop(stage, node)?;
+        stage.seen.timeline.released_until = now();
         stage.until("the node is ready", |stage| stage.machines.info(node, "ha").get("ha_ready") == "1")?;
         stage.recover(node);
     }

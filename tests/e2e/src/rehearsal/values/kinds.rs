@@ -101,6 +101,7 @@ pub const KINDS: &[ValueKind] = &[
     },
     ValueKind {
         name: "json",
+        has_cursor: false,
         create: |e| vec![call!["JSON.SET", e.key(), "$", "{}"]],
         add: |e| vec![call!["JSON.SET", e.key(), path(e), quoted(e)]],
         remove: |e| vec![call!["JSON.DEL", e.key(), path(e)]],
@@ -111,6 +112,7 @@ pub const KINDS: &[ValueKind] = &[
     },
     ValueKind {
         name: "array",
+        has_cursor: false,
         add: |e| vec![call!["ARSET", e.key(), e.turn(), e.text()]],
         remove: |e| vec![call!["ARDEL", e.key(), e.turn()]],
         read: |e| vec![(call!["ARGET", e.key(), e.turn()], vec![e.text()])],
@@ -119,6 +121,7 @@ pub const KINDS: &[ValueKind] = &[
     },
     ValueKind {
         name: "vector-set",
+        has_cursor: false,
         add: |e| {
             let vector = e.figure().to_le_bytes().map(|byte| format!("{byte}.5")).into();
             let rest = call![e.name(), "EF", 16, "M", 4, "SETATTR", attributes(e)];
@@ -182,6 +185,7 @@ pub const KINDS: &[ValueKind] = &[
 const PLAIN: ValueKind = ValueKind {
     name: "",
     form: Form::Texts,
+    has_cursor: true,
     elements_max: 20_000,
     create: |_| Vec::new(),
     add: |_| Vec::new(),
@@ -191,7 +195,8 @@ const PLAIN: ValueKind = ValueKind {
 };
 
 /// The defaults of a row whose elements have none.
-const FIGURES: ValueKind = ValueKind { form: Form::Figures, elements_max: 10_000, ..PLAIN };
+const FIGURES: ValueKind =
+    ValueKind { form: Form::Figures, has_cursor: false, elements_max: 10_000, ..PLAIN };
 
 fn size(call: Call, label: Option<&'static str>, size: u64) -> Option<SizeQuery> {
     Some(SizeQuery { call, label, size })

@@ -40,6 +40,8 @@ pub struct ValueKind {
     pub name: &'static str,
     /// The keys and elements that it can have.
     pub form: Form,
+    /// True if a snapshot reads a large value through a cursor. Otherwise a write meanwhile copies the whole value.
+    pub has_cursor: bool,
     /// The most elements that a series can get in about a second.
     pub elements_max: u64,
     /// Returns the calls that prepare a key for its first element.
