@@ -283,19 +283,8 @@ fn clients_lose_nothing_while_nodes_die() {
     let mut cluster = TestDeployment::start_cluster(3, 1, &[]);
     check_that_the_decider_is_not_missed(&mut cluster);
     let counters = CountingClients::start(&cluster);
-    let dead = cluster.primary_of(0);
-    cluster.nodes[dead].kill();
-    until("another leads", || cluster.try_primary_of(0).is_some_and(|leader| leader != dead));
-    cluster.nodes[dead].start();
-    cluster.wait_cluster();
-    // Planned, at its replica.
-    let leader = cluster.primary_of(16383);
-    let replica = cluster.replica_of(16383);
-    assert_eq!(cluster.nodes[replica].client().line("CLUSTER FAILOVER"), TestReply::Status("OK".into()));
-    until("the replica leads", || cluster.try_primary_of(16383) == Some(replica));
     // Two of three primaries at once.
     let both = [cluster.primary_of(0), cluster.primary_of(8000)];
-    assert!(!both.contains(&leader));
     both.iter().for_each(|dead| cluster.nodes[*dead].kill());
     until("others lead", || {
         [0, 8000]

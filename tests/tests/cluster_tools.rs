@@ -54,9 +54,7 @@ fn make_and_change_a_cluster() {
 #[test]
 fn redis_cli_works_on_nodes_that_have_just_started() {
     let Some(_) = redoubt_tests::needs::program("redis-cli") else { return };
-    for _ in redoubt_effort::seeds(1) {
-        make_and_change_a_cluster();
-    }
+    make_and_change_a_cluster();
 }
 
 /// The fields of each move that a node tells of.

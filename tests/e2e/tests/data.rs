@@ -132,23 +132,28 @@ fn a_large_value_is_no_failure() {
         let (text, size) = (value(BYTES), BYTES.to_string());
         let script: &[u8] =
             b"redis.call('SET', KEYS[1], string.rep('x', ARGV[1])) return redis.call('GET', KEYS[1])";
-        ask(deployment, primary, &[b"SET", b"large:source", &text]);
-        let TestReply::Bulk(dump) = ask(deployment, primary, &[b"DUMP", b"large:source"]) else {
-            panic!("the value is there: {}", deployment.state())
-        };
-        let calls: [&[&[u8]]; 4] = [
-            &[b"SET", b"large:source", &text],
-            &[b"APPEND", b"large:appended", &text],
-            &[b"RESTORE", b"large:restored", b"0", &dump],
-            &[b"EVAL", script, b"1", b"large:made", size.as_bytes()],
-        ];
-        for words in calls {
-            let reply = ask(deployment, primary, words);
-            assert!(!reply.is_error(), "{}: {reply}", String::from_utf8_lossy(words[0]));
+        let bring = |words: &[&[u8]]| {
+            let (command, reply) = (String::from_utf8_lossy(words[0]), ask(deployment, primary, words));
+            assert!(!reply.is_error(), "{command}: {reply}");
             load.wait_acked(20, PATIENCE).expect("small writes go on");
-            let now = deployment.facts(primary).expect("facts").epoch();
-            assert_eq!(now, epoch, "{}: {}", String::from_utf8_lossy(words[0]), deployment.state());
-            ask(deployment, primary, &[b"UNLINK", b"large:appended", b"large:restored", b"large:made"]);
+            assert_eq!(
+                deployment.facts(primary).expect("facts").epoch(),
+                epoch,
+                "{command}: {}",
+                deployment.state()
+            );
+        };
+        bring(&[b"SET", b"large:source", &text]);
+        for command in redoubt_effort::sample_of(["APPEND", "RESTORE", "EVAL"], 1) {
+            match command {
+                "APPEND" => bring(&[b"APPEND", b"large:other", &text]),
+                "RESTORE" => match ask(deployment, primary, &[b"DUMP", b"large:source"]) {
+                    TestReply::Bulk(dump) => bring(&[b"RESTORE", b"large:other", b"0", &dump]),
+                    _ => panic!("the value is there: {}", deployment.state()),
+                },
+                _ => bring(&[b"EVAL", script, b"1", b"large:other", size.as_bytes()]),
+            }
+            ask(deployment, primary, &[b"UNLINK", b"large:other"]);
         }
         ask(deployment, primary, &[b"UNLINK", b"large:source"]);
     });

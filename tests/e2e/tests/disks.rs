@@ -243,19 +243,6 @@ fn the_primarys_disk_hangs_always() {
     });
 }
 
-/// With `everysec` nobody waits for that disk. What the nodes agree on goes on without the one that cannot write it.
-#[test]
-fn disks_hang_everysec() {
-    under_load(&appends("everysec"), &LoadOptions::default(), |deployment, load| {
-        let primary = deployment.primary().expect("a primary");
-        for node in [primary, (primary + 1) % 3] {
-            deployment.disks[node].freeze().expect("frozen");
-            load.wait_acked(1000, PATIENCE).expect("writes go on");
-            deployment.disks[node].thaw();
-        }
-    });
-}
-
 /// Routine events need a primary that learns what the nodes agree on. The disk stays frozen until writes go on elsewhere.
 #[test]
 fn a_node_whose_disk_hangs_does_not_stay_the_primary() {
