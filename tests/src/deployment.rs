@@ -96,13 +96,6 @@ impl TestDeployment {
         order.iter().zip(addresses).for_each(|(node, ip)| self.nodes[*node].move_to(ip));
     }
 
-    /// Waits until all nodes use the newest control format.
-    #[track_caller]
-    pub fn wait_newest_format(&self) {
-        let has_switched = |node: &TestNode| !node.is_up() || node.field("ha", "ha_control_format") == "4";
-        until("all nodes use the newest control format", || self.nodes.iter().all(has_switched));
-    }
-
     /// Waits until one node serves and all nodes say that all are in sync.
     #[track_caller]
     pub fn settle(&self) {

@@ -79,46 +79,9 @@ pub fn variable(name: &str) -> Option<PathBuf> {
     require(std::env::var_os(name).map(PathBuf::from), TestNeed::Installed(name))
 }
 
-/// The server of an earlier release of Redoubt.
-pub struct EarlierRelease {
-    /// The path of the program.
-    pub program: PathBuf,
-    /// The latest control format that it reads.
-    pub format: u8,
-    /// Its row in `RELEASES`.
-    row: usize,
-}
-
-impl EarlierRelease {
-    /// True if this is the release of that commit, or an earlier one.
-    pub fn is_up_to(&self, commit: &str) -> bool {
-        self.row >= row_of_release(commit)
-    }
-}
-
-/// The releases from which a rolling upgrade works: the commit, the variable that names its server, and its control format. The latest
-/// comes first.
-const RELEASES: [(&str, &str, u8); 4] = [
-    ("f2bb01f8", "REDOUBT_RELEASED", 3),
-    ("df047ffd", "REDOUBT_RELEASED_FORMAT_3", 3),
-    ("bfea3006", "REDOUBT_RELEASED_FORMAT_2", 2),
-    ("ac13d391", "REDOUBT_RELEASED_FORMAT_1", 1),
-];
-
-fn row_of_release(commit: &str) -> usize {
-    RELEASES.iter().position(|(own, ..)| *own == commit).expect("a test names the commit of a release")
-}
-
-/// Requires a release from which a rolling upgrade works. The suite takes the latest, and the soak each in turn.
-pub fn earlier_release() -> Option<EarlierRelease> {
-    release_up_to(RELEASES[0].0)
-}
-
-/// As `earlier_release`, among the release of this commit and the earlier ones.
-pub fn release_up_to(commit: &str) -> Option<EarlierRelease> {
-    let row = redoubt_effort::sample_of(row_of_release(commit)..RELEASES.len(), 1)[0];
-    let (_, name, format) = RELEASES[row];
-    Some(EarlierRelease { program: variable(name)?, format, row })
+/// Requires the server of the latest release, which is the only one from which a rolling upgrade works.
+pub fn released_server() -> Option<PathBuf> {
+    variable("REDOUBT_RELEASED")
 }
 
 /// Requires a file of a reference server, by its path in `REDOUBT_PEERS` or `target/peers`.

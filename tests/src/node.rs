@@ -102,14 +102,7 @@ impl TestNode {
         self.spawn(command);
     }
 
-    /// Starts the node so that its deployment can go back to a release that reads this control format.
-    pub fn start_with_format(&mut self, format: u8) {
-        self.set("ha-control-format", &format.to_string());
-        self.start();
-        self.unset("ha-control-format");
-    }
-
-    /// Starts another program this once, such as an earlier version.
+    /// Starts another program this once, such as the released server.
     ///
     /// # Panics
     /// When the program cannot be run.

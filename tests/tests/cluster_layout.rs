@@ -117,7 +117,6 @@ fn a_drain_evicts_keys_only_with_consent() {
 #[test]
 fn slots_that_are_moved_to_a_new_shard_by_hand_count_towards_its_share() {
     let cluster = TestDeployment::start_cluster(2, 1, &[("cluster-auto-rebalance", "no")]);
-    cluster.wait_newest_format();
     let new = cluster.replica_of(0);
     cluster.nodes[new]
         .client()
@@ -137,7 +136,6 @@ fn slots_that_are_moved_to_a_new_shard_by_hand_count_towards_its_share() {
 #[test]
 fn a_deleted_key_stays_away_when_its_empty_slot_has_moved_back() {
     let mut cluster = TestDeployment::start_cluster(2, 0, &[("appendonly", "no"), ("save", "3600 1")]);
-    cluster.wait_newest_format();
     let (home, other) = (cluster.primary_of(SLOT), cluster.primary_of(0));
     cluster.nodes[home].client().run_all(&["SET {a} old", "SAVE"]);
     assert_eq!(migrate(&cluster, (SLOT, SLOT), other).as_deref(), Some("success"));

@@ -173,7 +173,6 @@ fn the_rest_goes_on_when_a_majority_is_lost_for_good() {
     let mut three = TestDeployment::start(3, &[TIMEOUT]);
     let primary = three.wait_ready();
     assert_eq!(three.nodes[primary].client().line("SET a 1"), ok());
-    three.wait_newest_format();
     let last = (primary + 1) % 3;
     let take_over = "CLUSTER FAILOVER TAKEOVER";
     let lost = [primary, (primary + 2) % 3];

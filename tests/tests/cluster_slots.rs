@@ -219,7 +219,7 @@ fn only_the_last_connection_fills_a_slot() {
     let begin = |client: &mut TestClient| {
         client.run("DEBUG MARK-INTERNAL-CLIENT");
         let ask =
-            |shard: u8| format!("REPLCONF redoubt-slot-stream {id} {shard} 1 3300 3300 {} 1", 1 - shard);
+            |shard: u8| format!("REPLCONF redoubt 1 slot-stream {id} {shard} 1 3300 3300 {} 1", 1 - shard);
         (0..2).any(|shard| client.line(&ask(shard)) == ok())
     };
     let restore = |client: &mut TestClient| client.call(&[&b"RESTORE"[..], b"b", b"0", &value, b"REPLACE"]);
@@ -505,10 +505,10 @@ fn blocked_consumers_get_each_job_once_while_their_slot_moves() {
 
 #[test]
 fn slots_move_to_and_from_a_released_node() {
-    let Some(released) = needs::earlier_release() else { return };
+    let Some(released) = needs::released_server() else { return };
     let options = [("cluster-enabled", "yes"), ("cluster-shards", "2"), ("cluster-replicas-per-shard", "0")];
     let mut cluster = TestDeployment::new(2, &[&options[..], &[("cluster-auto-rebalance", "no")]].concat());
-    cluster.nodes[0].start_program(&released.program);
+    cluster.nodes[0].start_program(&released);
     cluster.nodes[1].start();
     cluster.wait_cluster();
     let first = cluster.primary_of(3300);

@@ -216,7 +216,6 @@ fn two_histories_never_form_one_deployment() {
             }
         };
         let files = [0, 1].map(|at| (all.nodes[at].dir.join("raft.redb"), copies.0.join(at.to_string())));
-        all.wait_newest_format();
         all.nodes.iter_mut().for_each(TestNode::kill);
         files.iter().for_each(|(file, copy)| _ = fs::copy(file, copy).unwrap());
         start(&mut all);

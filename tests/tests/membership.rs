@@ -37,7 +37,6 @@ fn an_empty_node_joins_only_the_deployment_that_its_settings_mean() {
 fn copied(options: &[(&str, &str)]) -> (TestDeployment, TestDeployment) {
     let options = [options, &[("appendonly", "yes"), ("appendfsync", "always")]].concat();
     let (original, copy) = (TestDeployment::start(3, &options), TestDeployment::new(3, &options));
-    original.wait_newest_format();
     original.nodes[0].client().run("SET k original");
     original.nodes.iter().for_each(|node| node.signal("STOP"));
     for (from, to) in original.nodes.iter().zip(&copy.nodes) {

@@ -212,9 +212,9 @@ fn a_stolen_disk_admits_no_node_after_forget() {
 
 #[test]
 fn released_nodes_get_through_an_upgrade_and_back() {
-    let Some(released) = needs::earlier_release() else { return };
+    let Some(released) = needs::released_server() else { return };
     let mut all = prepare("old");
-    all.nodes[..3].iter_mut().for_each(|node| node.start_program(&released.program));
+    all.nodes[..3].iter_mut().for_each(|node| node.start_program(&released));
     add_admin(&all, "old");
     run(&all.nodes[0], &["ACL", "SETUSER", "app", "on", ">pw", "~*", "+@read", "+@write"]);
     run(&all.nodes[0], &["CONFIG", "SET", "requirepass", "new"]);
@@ -224,9 +224,9 @@ fn released_nodes_get_through_an_upgrade_and_back() {
         until("the node has ended", || node.has_ended());
         set_password(node, "new");
         if is_new {
-            node.start_with_format(released.format)
+            node.start()
         } else {
-            node.start_program(&released.program)
+            node.start_program(&released)
         }
         // With each kind of node as the primary, a restricted user writes through all.
         for _ in 0..3 {

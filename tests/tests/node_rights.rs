@@ -19,8 +19,8 @@ fn internal_calls(deployment: &str, other: &str, slot: i64) -> Vec<String> {
         let arguments = match verb {
             "rewind" => format!("redoubt-branch:{}:0 1 key", "0".repeat(40)),
             "member" => format!("{deployment} 0 1 2 1"),
-            "relay" | "messages" | "channels" | "subscribers" | "in-effect" | "sentinel-port" | "verify"
-            | "room" | "workload" | "link" | "committed" | "removal" => deployment.into(),
+            "messages" | "subscribers" | "in-effect" | "sentinel-port" | "verify" | "room" | "workload"
+            | "link" | "committed" | "removal" => deployment.into(),
             "has-reported" => format!("{deployment} 1"),
             "weight" => format!("{deployment} 0-99"),
             "store" => format!("{deployment} 0 1"),
@@ -28,7 +28,6 @@ fn internal_calls(deployment: &str, other: &str, slot: i64) -> Vec<String> {
             "gap" => format!("{deployment} 0"),
             "client" | "compare" => format!("{deployment} LIST"),
             "key-use" => format!("{deployment} lru -"),
-            "user" => "default".into(),
             "unblock" => "error".into(),
             "slot-stream" | "slots" => format!("{deployment} 0 1 9000 9000 1 1"),
             "slots-end" => "9000 9000".into(),
@@ -40,9 +39,7 @@ fn internal_calls(deployment: &str, other: &str, slot: i64) -> Vec<String> {
             "slots-kept" => "0 1 0".into(),
             _ => panic!("{verb} needs a call here"),
         };
-        calls.extend(
-            ["redoubt-", "redoubt 1 "].map(|version| format!("REPLCONF {version}{verb} {arguments}")),
-        );
+        calls.push(format!("REPLCONF redoubt 1 {verb} {arguments}"));
     }
     for command in table().seen_by(Audience::Stream).all() {
         if command.spec.flags.has(internal::ONLY_NODES) {
@@ -107,17 +104,11 @@ fn a_connection_has_the_rights_of_a_node_only_until_it_acts_for_a_user() {
     let all = TestDeployment::start(3, &[("enable-debug-command", "yes")]);
     let server = &all.nodes[all.primary()];
     server.client().run("ACL SETUSER less on >pw ~* +@all -flushall");
-    for give_up in [
-        "AUTH less pw",
-        "HELLO 2 AUTH less pw",
-        "REPLCONF redoubt-user less",
-        "REPLCONF redoubt-user default",
-        "RESET",
-    ] {
+    let of_nodes = format!("REPLCONF redoubt 1 room {}", server.field("ha", "ha_cluster_id"));
+    for give_up in ["AUTH less pw", "HELLO 2 AUTH less pw", "RESET"] {
         let mut client = server.client();
-        let relay = format!("REPLCONF redoubt-relay {}", server.field("ha", "ha_cluster_id"));
-        client.run_all(&["DEBUG MARK-INTERNAL-CLIENT", &relay, give_up]);
-        assert!(client.line("REPLCONF redoubt-user default").text().contains("NOPERM"), "{give_up}");
+        client.run_all(&["DEBUG MARK-INTERNAL-CLIENT", &of_nodes, give_up]);
+        assert!(client.line(&of_nodes).text().contains("NOPERM"), "{give_up}");
     }
 }
 

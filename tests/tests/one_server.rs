@@ -191,7 +191,6 @@ fn clients_of_all_nodes_are_listed_once_and_reached_by_id() {
 fn replicas_keep_as_few_evaluated_scripts_as_the_primary() {
     let mut all = TestDeployment::start(3, &[]);
     let (primary, other) = (all.primary(), (all.primary() + 1) % 3);
-    until("no node may be of an earlier version", || all.nodes[primary].field("ha", "ha_shared_key") == "0");
     let mut client = all.nodes[primary].client();
     let loaded = client.call(&["SCRIPT", "LOAD", "return 'loaded'"]).text();
     let mut evaluate = |numbers: std::ops::Range<u32>| {
@@ -218,9 +217,9 @@ fn replicas_keep_as_few_evaluated_scripts_as_the_primary() {
 
 #[test]
 fn a_released_replica_knows_the_scripts_that_a_newer_primary_has_evaluated() {
-    let Some(released) = needs::earlier_release() else { return };
+    let Some(released) = needs::released_server() else { return };
     let mut all = TestDeployment::new(3, &[]);
-    all.nodes.iter_mut().for_each(|node| node.start_program(&released.program));
+    all.nodes.iter_mut().for_each(|node| node.start_program(&released));
     let old = all.wait_ready();
     let new = (old + 1) % 3;
     all.nodes[new].kill();

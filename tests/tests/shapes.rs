@@ -71,7 +71,6 @@ fn restart_with_databases(node: &mut TestNode, count: &str) {
 #[test]
 fn a_rolling_restart_changes_the_databases_unless_a_node_would_lack_keys() {
     let mut all = TestDeployment::start(3, &[("appendonly", "no"), ("save", "")]);
-    all.wait_newest_format();
     for (number, offered) in [(0, 16), (1, 16), (2, 32)] {
         restart_with_databases(&mut all.nodes[number], "32");
         all.settle();
@@ -101,11 +100,9 @@ fn a_rolling_restart_changes_the_databases_unless_a_node_would_lack_keys() {
 
 #[test]
 fn an_upgrade_may_raise_the_databases() {
-    let Some(released) = needs::earlier_release().filter(|released| !released.is_up_to("df047ffd")) else {
-        return;
-    };
+    let Some(released) = needs::released_server() else { return };
     let mut all = TestDeployment::new(3, &[]);
-    all.nodes.iter_mut().for_each(|node| node.start_program(&released.program));
+    all.nodes.iter_mut().for_each(|node| node.start_program(&released));
     all.settle();
     for (number, offered) in [(0, 16), (1, 16), (2, 32)] {
         restart_with_databases(&mut all.nodes[number], "32");
@@ -130,18 +127,16 @@ fn nodes_keep_and_name_the_databases_beyond_a_lowered_setting() {
 
 #[test]
 fn a_node_without_cluster_mode_stays_out_of_a_released_cluster() {
-    let Some(released) = needs::earlier_release() else { return };
+    let Some(released) = needs::released_server() else { return };
     let mut cluster = TestDeployment::new_cluster((2, 0), 1, &[]);
-    cluster.nodes[..2].iter_mut().for_each(|node| node.start_program(&released.program));
+    cluster.nodes[..2].iter_mut().for_each(|node| node.start_program(&released));
     until("the cluster is up", || {
         cluster.nodes[0].ask("CLUSTER INFO").is_some_and(|info| info.text().contains("state:ok"))
     });
     cluster.nodes[2].set_all(&[("cluster-enabled", "no"), ("ha-enabled", "yes")]);
     cluster.nodes[2].start();
-    // Later releases tell their settings when they connect, so the connection itself is refused.
-    let value = if released.is_up_to("df047ffd") { "no here" } else { "yes there and no here" };
     until("it names the setting", || {
-        cluster.nodes[2].log().contains(&format!("'cluster-enabled' is {value}"))
+        cluster.nodes[2].log().contains("'cluster-enabled' is yes there and no here")
     });
     assert_eq!(cluster.nodes[2].field("ha", "ha_role"), "nobody");
 }

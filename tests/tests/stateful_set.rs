@@ -369,7 +369,6 @@ fn a_new_pod_whose_file_lacks_a_user_names_it_and_deletes_nobody() {
     }
     pods.grow(1);
     let mut client = pods.all.nodes[0].client();
-    pods.all.wait_newest_format();
     // The node has told the names of one file before it reads the next.
     for name in ["second", "third"] {
         pods.put("users0", &format!("user app on >a\nuser {name}\n"));

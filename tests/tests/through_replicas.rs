@@ -253,25 +253,13 @@ fn scans_miss_nothing_over_a_failover() {
 }
 
 #[test]
-fn nodes_send_version_1_of_their_commands_and_understand_version_0() {
+fn nodes_understand_only_version_1_of_their_commands() {
     let all = TestDeployment::on_localhost(&[("enable-debug-command", "yes")]);
-    until("all speak version 1", || {
-        all.nodes.iter().all(|node| field(node, "ha", "ha_node_protocol") == "1")
-    });
-    assert_eq!(all.other().client().line("SET k v"), ok());
+    assert!(all.nodes.iter().all(|node| field(node, "ha", "ha_node_protocol") == "1"));
     let primary = &all.nodes[all.primary()];
-    let id = field(primary, "ha", "ha_cluster_id");
-    for prefix in ["REPLCONF redoubt-", "REPLCONF redoubt 1 "] {
-        let mut node = primary.client();
-        node.run("DEBUG MARK-INTERNAL-CLIENT");
-        assert!(node.line(&format!("{prefix}relay")).is_error());
-        assert_eq!(node.line(&format!("{prefix}relay {id}")), ok());
-        node.send(&["BLPOP", "queue", "0"]).unwrap();
-        until("it is blocked", || field(primary, "clients", "blocked_clients") == "1");
-        node.send(&format!("{prefix}unblock error").split(' ').collect::<Vec<_>>()).unwrap();
-        assert!(node.read().unwrap().text().starts_with("UNBLOCKED"));
-    }
-    assert!(
-        primary.client().line(&format!("REPLCONF redoubt 2 relay {id}")).text().contains("speaks version 1")
-    );
+    let (id, mut node) = (field(primary, "ha", "ha_cluster_id"), primary.client());
+    node.run_all(&["DEBUG MARK-INTERNAL-CLIENT", &format!("REPLCONF redoubt 1 room {id}")]);
+    assert!(node.line("REPLCONF redoubt 1 room").is_error());
+    assert!(node.line(&format!("REPLCONF redoubt 2 room {id}")).text().contains("speaks version 1"));
+    assert!(node.line(&format!("REPLCONF redoubt-room {id}")).is_error());
 }

@@ -389,7 +389,6 @@ fn a_new_node_encrypts_as_the_others_do() {
         let mut options = Vec::from_iter(settings.iter().map(|(name, value)| (*name, value.as_str())));
         options.extend(by_line.map(|name| (name, "yes")));
         let mut all = TestDeployment::on_localhost(&options);
-        all.wait_newest_format();
         if by_line.is_none() {
             all.nodes[0].client().run("CONFIG SET tls-cluster yes");
         }

@@ -242,17 +242,16 @@ fn a_restart_from_complete_files_is_no_loss_and_a_failover_with_local_acks_may_b
 }
 
 #[test]
-fn builds_are_told_apart_and_an_earlier_primary_is_checked_by_a_trial_write() {
-    let Some(released) = needs::release_up_to("bfea3006") else { return };
+fn builds_are_told_apart_and_a_released_primary_gives_its_verdict() {
+    let Some(released) = needs::released_server() else { return };
     let mut all = TestDeployment::new(3, &[HTTP]);
     all.nodes[0].set("replica-priority", "0");
     all.nodes[0].start();
-    all.nodes[1..].iter_mut().for_each(|node| node.start_program(&released.program));
+    all.nodes[1..].iter_mut().for_each(|node| node.start_program(&released));
     all.wait_ready();
     let (own, build) = (&all.nodes[0], field(&all.nodes[0], "server", "redis_build_id"));
     assert!(build.len() == 16 && u64::from_str_radix(&build, 16).is_ok(), "{build}");
     assert_eq!(await_status(own, 0, "All is well").matches(&build).count(), 1);
-    until("the page names what it has not checked", || page(own, "/").contains("It was not checked"));
     own.client().run("CONFIG SET maxmemory 1");
     await_status(own, 1, "refuses writes: OOM");
 }

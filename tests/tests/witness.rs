@@ -53,9 +53,9 @@ fn a_witness_passes_a_failover_on_and_never_goes_on_alone() {
 
 #[test]
 fn a_witness_joins_released_servers_and_stays_through_their_upgrade() {
-    let Some(released) = needs::earlier_release() else { return };
+    let Some(released) = needs::released_server() else { return };
     let mut deployment = TestDeployment::new(3, &[("ha-bootstrap-expect", "2")]);
-    deployment.nodes[..WITNESS].iter_mut().for_each(|node| node.start_program(&released.program));
+    deployment.nodes[..WITNESS].iter_mut().for_each(|node| node.start_program(&released));
     deployment.wait_ready();
     deployment.nodes[WITNESS].set("ha-witness", "yes");
     deployment.nodes[WITNESS].start();

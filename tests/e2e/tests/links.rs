@@ -271,9 +271,7 @@ fn a_node_that_alone_has_lost_another_shard_is_not_ready() {
         .with("ha-node-timeout", "1000");
     let options = options.with("cluster-require-full-coverage", "no");
     let Some(mut deployment) = E2eDeployment::start(&options).expect("a deployment starts") else { return };
-    let is_well = |all: &E2eDeployment| {
-        (0..5).all(|node| all.is_ready(node) && field(&all.nodes[node], "ha", "ha_control_format") == "4")
-    };
+    let is_well = |all: &E2eDeployment| (0..5).all(|node| all.is_ready(node));
     until("all are ready", || is_well(&deployment));
     let leader = deployment.raft_leader().expect("a Raft leader");
     let [one, other, third] = [1, 2, 3].map(|distance| (leader + distance) % 5);

@@ -163,9 +163,7 @@ fn upgrade(release: &HelmRelease<'_>) -> Result<()> {
     wait()?;
     eventually(|| release.run_client(NAME, "call SET first 1"))?;
     release.under_writer("Upgrade to this version", || {
-        release.keeping_endpoints(|| {
-            release.upgrade("image.tag=test,config=ha-control-format 3").and_then(|()| wait())
-        })
+        release.keeping_endpoints(|| release.upgrade("image.tag=test").and_then(|()| wait()))
     })?;
     check_service_port(release)?;
     release.under_writer("Rollback of that upgrade", || {

@@ -73,7 +73,6 @@ fn restart_shuffled(shape: Shape) {
     let late = all.nodes.len() - 1;
     all.nodes[..late].iter_mut().for_each(TestNode::start);
     await_members(&all);
-    all.wait_newest_format();
     count_up(&all.nodes[0], 0);
     for (round, newcomer) in (1..).zip([Newcomer::Nobody, Newcomer::Replacing, Newcomer::Added]) {
         kill_all(&mut all);

@@ -34,7 +34,6 @@ fn writes_go_on_while_the_replacement_of_a_dead_replica_copies_the_data() {
         1,
         &[QUICK, &[("ha-replica-timeout", "20000")]].concat(),
     );
-    cluster.wait_newest_format();
     let (primary, dead) = (cluster.primary_of(SLOT), cluster.replica_of(SLOT));
     let shards = Vec::from_iter(cluster.nodes[..6].iter().map(shard_of));
     write(&cluster.nodes[primary], 0..5000);
@@ -65,7 +64,6 @@ fn writes_go_on_while_the_replacement_of_a_dead_replica_copies_the_data() {
 #[test]
 fn growth_takes_no_replica_that_a_shard_needs() {
     let mut cluster = TestDeployment::start_part_of_cluster((2, 1), 3, QUICK);
-    cluster.wait_newest_format();
     let filling = SpreadKeys::write(&cluster);
     let founders = Vec::from_iter(cluster.nodes[..4].iter().map(shard_of));
     cluster.nodes[..4].iter().for_each(|node| hold_snapshots(node, true));
@@ -94,7 +92,6 @@ fn growth_takes_no_replica_that_a_shard_needs() {
 #[test]
 fn slots_that_an_operator_has_moved_stay_until_rebalancing_is_set_again() {
     let cluster = TestDeployment::start_cluster(3, 0, QUICK);
-    cluster.wait_newest_format();
     let target = cluster.primary_of(SLOT);
     assert_eq!(migrate(&cluster, (0, 999), target).as_deref(), Some("success"));
     until("all nodes know", || cluster.primary_of(999) == target);
@@ -105,19 +102,9 @@ fn slots_that_an_operator_has_moved_stay_until_rebalancing_is_set_again() {
 }
 
 #[test]
-fn before_format_3_a_move_that_would_be_undone_is_refused() {
-    let cluster = TestDeployment::start_cluster(3, 0, &[QUICK, &[("ha-control-format", "2")]].concat());
-    let source = cluster.primary_of(0);
-    assert_eq!(migrate(&cluster, (0, 999), cluster.primary_of(SLOT)).as_deref(), Some("failed"));
-    let tasks = cluster.nodes[source].client().line("CLUSTER GETSLOTMIGRATIONS").to_string();
-    assert!(tasks.contains("cluster-auto-rebalance"), "{tasks}");
-}
-
-#[test]
 fn keys_stay_off_a_shard_without_persistence_while_their_only_stored_copy_is_away() {
     let mut cluster =
         TestDeployment::start_cluster(2, 1, &[QUICK, &[("cluster-allow-replica-migration", "no")]].concat());
-    cluster.wait_newest_format();
     let (source, stored, target) =
         (cluster.primary_of(SLOT), cluster.replica_of(SLOT), cluster.primary_of(0));
     write(&cluster.nodes[source], 0..10);
@@ -137,29 +124,8 @@ fn keys_stay_off_a_shard_without_persistence_while_their_only_stored_copy_is_awa
 }
 
 #[test]
-fn before_format_3_a_replaced_member_is_forgotten_although_its_successor_moves_away() {
-    let options = [
-        ("ha-control-format", "2"),
-        ("cluster-allow-replica-migration", "no"),
-        ("ha-replica-timeout", "15000"),
-    ];
-    let mut cluster = TestDeployment::start_cluster(2, 1, &[QUICK, &options].concat());
-    let (replaced, other) = (cluster.replica_of(0), cluster.primary_of(SLOT));
-    let line = format!("CLUSTER REPLICATE {}", cluster.nodes[other].client().line("CLUSTER MYID").text());
-    let old = cluster.nodes[replaced].client().line("CLUSTER MYID").text();
-    cluster.nodes[replaced].kill();
-    cluster.nodes[replaced].empty();
-    cluster.nodes[replaced].start();
-    until("the new node moves", || cluster.nodes[replaced].ask(&line).is_some_and(|reply| !reply.is_error()));
-    until("its predecessor is forgotten", || {
-        !cluster.nodes[other].client().run("CLUSTER NODES").text().contains(&old)
-    });
-}
-
-#[test]
 fn a_replica_that_an_operator_has_moved_stays_and_answers_no_read_before_it_has_the_data() {
     let cluster = TestDeployment::start_cluster(2, 1, QUICK);
-    cluster.wait_newest_format();
     let (primary, moved) = (&cluster.nodes[cluster.primary_of(SLOT)], &cluster.nodes[cluster.replica_of(0)]);
     write(primary, 0..5000);
     hold_snapshots(primary, true);
@@ -203,7 +169,6 @@ fn a_new_node_of_three_answers_no_read_before_it_has_the_data() {
 #[test]
 fn changing_keys_move_to_slow_snapshots_only_beside_an_append_only_file() {
     let mut cluster = TestDeployment::start_cluster(2, 1, &[QUICK, EVERYSEC].concat());
-    cluster.wait_newest_format();
     write(&cluster.nodes[cluster.primary_of(SLOT)], 0..100);
     // CONFIG SET would reach the source too.
     let restart = |cluster: &mut TestDeployment, node: usize, (appendonly, delay)| {

@@ -193,15 +193,10 @@ fn an_emptied_increment_before_the_last_proves_nothing() {
 
 #[test]
 fn released_and_new_nodes_recover_together_from_each_others_folders() {
-    let Some(released) = needs::earlier_release() else { return };
+    let Some(released) = needs::released_server() else { return };
     let mut deployment = TestDeployment::new(3, ALWAYS);
     for (round, old) in (0..).zip([0..3, 1..3, 2..3, 0..0, 0..2, 0..3]) {
-        deployment.nodes[old].iter_mut().for_each(|node| node.start_program(&released.program));
-        deployment
-            .nodes
-            .iter_mut()
-            .filter(|node| !node.is_running())
-            .for_each(|node| node.start_with_format(released.format));
+        deployment.nodes[old].iter_mut().for_each(|node| node.start_program(&released));
         start_all(&mut deployment);
         assert_eq!(keys(&deployment.nodes[0]), round * 100);
         write(&deployment.nodes[0], 0..round * 100 + 100);

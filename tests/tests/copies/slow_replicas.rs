@@ -14,7 +14,6 @@ fn three(settings: Settings<'_>) -> TestDeployment {
         &[&[("ha-node-timeout", "6000"), ("ha-replica-timeout", "0")], settings].concat(),
     );
     start_all(&mut all);
-    all.wait_newest_format();
     all.nodes.sort_by_cached_key(|node| {
         (node.field("ha", "ha_serving") != "1", node.field("ha", "ha_raft_role") != "leader")
     });

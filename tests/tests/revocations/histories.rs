@@ -235,7 +235,6 @@ fn a_save_on_a_node_whose_password_file_is_late_keeps_no_former_password() {
     }
     world.wait_ready();
     let nodes = &world.all.nodes;
-    until("the nodes use format 4", || field(&nodes[0], "ha_control_format").as_deref() == Some("4"));
     replace_file(&nodes[0], "password", "second");
     expect_logins(nodes, &["second"], &[]);
     nodes.iter().for_each(|node| drop(run(node, "ACL SAVE")));
@@ -315,7 +314,6 @@ fn no_change_of_a_user_undoes_another() {
     let single = TestServer::ours(&[]);
     change_at_once([single.client(), single.client()], 2000);
     let all = TestDeployment::start(3, &[]);
-    all.wait_newest_format();
     change_at_once([all.nodes[0].client(), all.nodes[1].client()], 10);
 }
 
@@ -386,9 +384,6 @@ fn a_grace_ends_although_no_node_has_kept_its_record() {
         node.start();
     }
     world.wait_ready();
-    until("the nodes use format 4", || {
-        field(&world.all.nodes[0], "ha_control_format").as_deref() == Some("4")
-    });
     run(&world.all.nodes[0], "ACL SETUSER default -flushall");
     world.change_password();
     // The thread that has changed the password reads the users file next.

@@ -4,6 +4,7 @@ mod histories;
 mod history_of_users;
 mod refusals;
 mod sampled;
+mod upgrades;
 
 use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::node::TestNode;
@@ -229,7 +230,6 @@ fn a_users_file_follows_the_rule() {
 #[test]
 fn a_new_node_with_the_same_users_file_undoes_no_command() {
     let mut all = UserSource::UsersFile.start(3, "");
-    all.wait_newest_format();
     // A node has told the deployment of one version of the file before it applies the next.
     for (lines, login) in [("user app on >p\n", "app p"), ("user app on >p\nuser other on >p\n", "other p")] {
         all.nodes.iter().for_each(|node| UserSource::UsersFile.write(node, lines));
@@ -408,32 +408,27 @@ fn a_users_file_cannot_take_the_password_away() {
     assert!(server.log().contains("user default: this line lets everybody in"), "{}", server.log());
 }
 
-/// The released program keeps other records of its files, or none.
+/// Each program reads the records that the other has made of its files.
 #[test]
 fn an_upgrade_undoes_no_command_also_at_its_second_attempt() {
-    let Some(released) = redoubt_tests::needs::earlier_release() else { return };
+    let Some(released) = redoubt_tests::needs::released_server() else { return };
     let mut all = TestDeployment::new(3, &[("masterauth", "nodes")]);
     for node in &mut all.nodes {
         UserSource::Configuration.prepare(node, "");
         std::fs::write(node.dir.join("users"), "user default on >in-file ~* &* +@all\n").unwrap();
         node.environment.push(("REDOUBT_USERS_FILE", node.dir.join("users")));
-        node.start_program(&released.program);
+        node.start_program(&released);
     }
     let replace = |node: &mut TestNode, is_new: bool| {
         node.kill();
         if is_new {
-            node.start_with_format(released.format)
+            node.start()
         } else {
-            node.start_program(&released.program)
+            node.start_program(&released)
         }
         until("the node is in sync", || field(node, "ha_in_sync").as_deref() == Some("3"));
         run(node, "ACL SETUSER mark");
     };
-    // At its first start df047ffd commits its file's default user, also over a command that has come meanwhile. Earlier releases record
-    // nothing then.
-    until("each node has recorded its file", || {
-        released.format < 3 || all.nodes.iter().all(|node| node.dir.join("users-read").exists())
-    });
     run(&all.nodes[1], "ACL SETUSER default on resetpass >present ~* &* +@all");
     for attempt in 0..2 {
         replace(&mut all.nodes[0], true);

@@ -24,8 +24,8 @@ struct SampledWorld {
     all: TestDeployment,
     setup: FileSetup,
     model: ModelWorld,
-    /// The program of the nodes that run an earlier release.
-    earlier: Option<PathBuf>,
+    /// The program of the nodes that are not upgraded.
+    released: Option<PathBuf>,
     /// True if each grace ends right after its step. Otherwise none ends by itself.
     has_short_graces: bool,
 }
@@ -51,14 +51,12 @@ fn await_password(node: &TestNode, record: &str, password: &str) {
 }
 
 impl SampledWorld {
-    fn start(
-        setup: FileSetup,
-        (releases, earlier): (ModelReleases, Option<&Path>),
-        has_short_graces: bool,
-    ) -> SampledWorld {
+    /// Starts the nodes with the `released` program if there is one, and otherwise with ours.
+    fn start(setup: FileSetup, released: Option<&Path>, has_short_graces: bool) -> SampledWorld {
+        let releases = if released.is_some() { ModelReleases::Switching } else { ModelReleases::Newest };
         let (all, model) = (TestDeployment::new(3, &[]), ModelWorld::new(setup, releases, None));
         let mut world =
-            SampledWorld { all, setup, model, earlier: earlier.map(Path::to_owned), has_short_graces };
+            SampledWorld { all, setup, model, released: released.map(Path::to_owned), has_short_graces };
         for at in 0..3 {
             let acl_file = world.acl_file(at);
             let node = &mut world.all.nodes[at];
@@ -87,7 +85,7 @@ impl SampledWorld {
             node.environment.retain(|(name, _)| *name != "REDOUBT_PASSWORD");
             node.environment.push(("REDOUBT_PASSWORD", model.disk.written.password.clone().into()));
         }
-        match self.earlier.as_ref().filter(|_| at == 2 || model.is_released) {
+        match self.released.as_ref().filter(|_| model.is_released) {
             Some(program) => node.start_program(program),
             None => node.start(),
         }
@@ -245,13 +243,10 @@ impl SampledWorld {
     }
 }
 
-/// Runs the history of a seed. Some nodes may run an earlier program.
-fn run_history(seed: u64, releases: (ModelReleases, Option<&Path>), deck: &mut EventDeck) {
-    // Earlier releases give no grace at a start, and need not be asked for one.
-    let has_short_graces = seed.is_multiple_of(3) || releases.0 == ModelReleases::ThirdIsEarlier;
-    // df047ffd has no password file for nodes, which the chart's set-up needs.
-    let setups = SETUPS.len() - usize::from(releases.0 == ModelReleases::ThirdIsEarlier);
-    let mut world = SampledWorld::start(SETUPS[seed as usize % setups], releases, has_short_graces);
+/// Runs the history of a seed. With a `released` program, the nodes begin with that.
+fn run_history(seed: u64, released: Option<&Path>, deck: &mut EventDeck) {
+    let mut world =
+        SampledWorld::start(SETUPS[seed as usize % SETUPS.len()], released, seed.is_multiple_of(3));
     let mut rng = fastrand::Rng::with_seed(seed);
     for _ in 0..7 {
         let mut steps = world.model.next_steps();
@@ -276,26 +271,19 @@ fn random_histories_end_as_in_the_model() {
     let deck = ["HistoryStep::GracePasses", "HistoryStep::Upgrade", "HistoryStep::RollBack"]
         .into_iter()
         .fold(deck, EventDeck::except);
-    deck.run_sample(3, 20, |seed, deck| run_history(seed, (ModelReleases::Newest, None), deck));
+    deck.run_sample(3, 20, |seed, deck| run_history(seed, None, deck));
 }
 
 #[test]
 fn random_histories_beside_a_released_node() {
-    // Before control format 3 the nodes see no edits of their configuration.
-    let Some(released) = redoubt_tests::needs::earlier_release().filter(|released| released.format >= 3)
-    else {
-        return;
-    };
-    // df047ffd has faults of its own when it acts.
-    let releases =
-        if released.is_up_to("df047ffd") { ModelReleases::ThirdIsEarlier } else { ModelReleases::Switching };
+    let Some(released) = redoubt_tests::needs::released_server() else { return };
     for seed in redoubt_effort::seeds(1).map(|seed| seed + 3) {
         let mut deck = EventDeck::new(&["HistoryStep::Upgrade", "HistoryStep::RollBack"]);
-        run_history(seed, (releases, Some(&released.program)), &mut deck);
+        run_history(seed, Some(&released), &mut deck);
     }
 }
 
-/// Histories in which an earlier release opens a node, loses a change or ends a grace.
+/// Histories that can open a node, lose a change or end a grace.
 #[test]
 fn histories_that_have_failed() {
     use HistoryStep::*;
@@ -309,7 +297,7 @@ fn histories_that_have_failed() {
         (FileSetup::Chart, &[RemoveApp(0), EditApp(1), Restart(0)]),
     ];
     for (setup, steps) in histories {
-        let mut world = SampledWorld::start(setup, (ModelReleases::Newest, None), false);
+        let mut world = SampledWorld::start(setup, None, false);
         steps.iter().for_each(|step| world.take_and_check(*step));
     }
 }

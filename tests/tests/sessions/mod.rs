@@ -71,9 +71,9 @@ fn short_connections_scripts_and_transactions_need_no_connection_or_login_betwee
 
 #[test]
 fn sessions_move_between_released_and_new_primaries() {
-    let Some(released) = needs::earlier_release() else { return };
+    let Some(released) = needs::released_server() else { return };
     let mut all = TestDeployment::new(3, &[]);
-    all.nodes.iter_mut().for_each(|node| node.start_program(&released.program));
+    all.nodes.iter_mut().for_each(|node| node.start_program(&released));
     let new = (all.wait_ready() + 1) % 3;
     all.nodes[new].kill();
     all.nodes[new].start();

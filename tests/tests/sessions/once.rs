@@ -358,10 +358,10 @@ fn the_outcome_stays_unknown_after_a_recovery() {
 }
 
 #[test]
-fn the_outcome_stays_unknown_beside_a_released_primary_or_successor() {
-    let Some(released) = needs::release_up_to("bfea3006") else { return };
+fn a_call_runs_once_beside_a_released_primary_or_successor() {
+    let Some(released) = needs::released_server() else { return };
     let mut all = TestDeployment::new(3, &[QUICK]);
-    all.nodes.iter_mut().for_each(|node| node.start_program(&released.program));
+    all.nodes.iter_mut().for_each(|node| node.start_program(&released));
     let [old, own, new] = roles(&all);
     all.nodes[own].set("replica-priority", "0");
     for node in [own, new] {
@@ -369,11 +369,11 @@ fn the_outcome_stays_unknown_beside_a_released_primary_or_successor() {
         all.nodes[node].start();
         all.wait_ready();
     }
-    assert!(is_unknown(&write_to_lost_primary(&mut all, [old, own], |_| {})));
-    all.nodes[old].start_program(&released.program);
+    assert_eq!(write_to_lost_primary(&mut all, [old, own], |_| {}), TestReply::Int(2));
+    all.nodes[old].start_program(&released);
     assert_eq!(all.wait_ready(), new);
-    assert!(is_unknown(&write_to_lost_primary(&mut all, [new, own], |_| {})));
-    until("the released node has the write before", || all.nodes[old].client().line("GET n").text() == "1");
+    assert_eq!(write_to_lost_primary(&mut all, [new, own], |_| {}), TestReply::Int(2));
+    assert_eq!(all.nodes[old].client().line("GET n").text(), "2");
 }
 
 #[test]

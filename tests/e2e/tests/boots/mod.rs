@@ -145,33 +145,6 @@ fn nodes_announce_only_addresses_that_the_others_reach() {
 }
 
 #[test]
-fn a_loopback_address_that_a_released_node_has_stored_is_mended_by_its_upgrade() {
-    // Later releases store no such address.
-    let Some(released) = needs::release_up_to("df047ffd") else { return };
-    let Some(mut site) = Site::new(Wiring::Plain, false) else { return };
-    for machine in 0..MACHINES {
-        site.get_address(machine);
-        site.set_names(machine, true);
-        site.nodes[machine].program = site.launcher(machine, &released.program);
-        site.nodes[machine].start();
-    }
-    await_writes(&site);
-    site.nodes[0].kill();
-    site.set_names(0, false);
-    site.nodes[0].start();
-    let stores_loopback =
-        || site.nodes[1].ask("INFO ha").is_some_and(|info| info.text().contains("address=127.0.0.1:"));
-    until("the released node announces loopback", stores_loopback);
-    site.set_names(0, true);
-    for machine in 0..MACHINES {
-        site.nodes[machine].kill();
-        site.nodes[machine].program = site.launcher(machine, &our_program());
-        site.nodes[machine].start();
-        await_writes(&site);
-    }
-}
-
-#[test]
 fn a_node_says_what_it_waits_for() {
     let Some(mut site) = Site::new(Wiring::BoundByName, false) else { return };
     site.nodes[0].start();
