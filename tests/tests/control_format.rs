@@ -3,11 +3,11 @@
 use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::needs;
 use redoubt_tests::node::TestNode;
-use redoubt_tests::poll::PATIENCE;
 use redoubt_tests::server::our_program;
 use redoubt_tests::wait::{number, until};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 fn await_format(all: &TestDeployment, format: &str) {
     let has_it = |node: &TestNode| node.field("ha", "ha_control_format") == format;
@@ -99,7 +99,7 @@ fn assert_start_is_refused(node: &mut TestNode) {
     let before = files_in(&node.dir);
     std::fs::write(&node.log_file, "").unwrap();
     node.start();
-    assert_eq!(node.wait_exit(PATIENCE).unwrap(), Some(1), "{}", node.log());
+    assert_eq!(node.wait_exit(Duration::from_secs(60)).unwrap(), Some(1), "{}", node.log());
     assert!(node.log().contains("ha-control-format"), "{}", node.log());
     assert!(files_in(&node.dir) == before, "the folder has changed");
 }
