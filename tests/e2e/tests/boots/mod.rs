@@ -4,7 +4,6 @@ mod site;
 
 use redoubt_e2e::facts::InfoHa;
 use redoubt_effort::EventKinds;
-use redoubt_tests::needs;
 use redoubt_tests::server::our_program;
 use redoubt_tests::wait::until;
 use site::{MACHINES, Site, Wiring};
