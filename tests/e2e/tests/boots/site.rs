@@ -88,7 +88,7 @@ impl Site {
     }
 
     /// Returns the words that start a program on a machine.
-    pub(super) fn launcher(&self, machine: usize, program: &Path) -> Vec<OsString> {
+    fn launcher(&self, machine: usize, program: &Path) -> Vec<OsString> {
         let script = format!(
             "mount --bind {0}/hosts{machine} /etc/hosts; mount --bind {0}/nsswitch.conf /etc/nsswitch.conf; exec \"$0\" \"$@\"",
             self.folder.path()
