@@ -320,7 +320,7 @@ fn of_jobs(status: &ServerInfo) -> BTreeSet<HealthFinding> {
         let level = if job.get("critical") == Some(&"1") { HealthLevel::Bad } else { HealthLevel::Warning };
         Some((level, (*job.get("problem")?).to_owned()))
     }));
-    // Redis and earlier versions have no such lines.
+    // Redis has no such lines.
     let has_failed =
         ["rdb_last_bgsave_status", "aof_last_write_status"].iter().any(|name| status.get(name) == "err");
     if has_failed && status.get("redoubt_job_save").is_empty() {

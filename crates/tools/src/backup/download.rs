@@ -127,7 +127,7 @@ fn receive_parts(
     }
 }
 
-/// Asks Redis or an earlier release for what it sends to a new replica.
+/// Asks Redis or Valkey for what it sends to a new replica.
 fn begin_full_sync(client: &mut RemoteServer) -> Result<SnapshotTransfer, DownloadError> {
     // Only the snapshot, not what is written meanwhile. Old servers do not know it.
     client.call(&["REPLCONF", "rdb-only", "1"])?;

@@ -4,7 +4,7 @@
 use redoubt_replication::ReplId;
 use std::fmt;
 
-/// The beginning of the last word of a primary's refusal to resume. Earlier releases take the word for an unknown remedy.
+/// The beginning of the last word of a primary's refusal to resume.
 const WORD: &str = "began-with:";
 
 /// The size and the origin of such data.

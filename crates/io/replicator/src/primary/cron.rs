@@ -151,8 +151,8 @@ impl Replication {
         self.send_to_replicas(shared, &[b"REPLCONF", b"GETACK", b"*"]);
     }
 
-    /// Tells the replicas that the keys of slots are about to be removed which have left up to this index of the Raft log. Redis and
-    /// earlier releases ignore the argument of GETACK.
+    /// Tells the replicas that the keys of slots are about to be removed which have left up to this index of the Raft log. Redis
+    /// ignores the argument of GETACK.
     pub fn announce_removal(&self, shared: &Replicated, index: u64) {
         let mut frames = Vec::new();
         frame(&mut frames, &[b"REPLCONF", b"GETACK", index.to_string().as_bytes()]);

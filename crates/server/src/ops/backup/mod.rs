@@ -1,7 +1,7 @@
 //! The request for a backup: a snapshot that has every write which was acknowledged before the request (docs/decisions/0069-backups.md).
 //!
 //! ```text
-//! REPLCONF backup 1      +OK     the next SYNC asks for a backup. Redis and earlier releases refuse the option
+//! REPLCONF backup 1      +OK     the next SYNC asks for a backup. Redis refuses the option
 //! SYNC                   +OK     the snapshot has begun. SYNC is the command that a user must be allowed to run
 //! REPLCONF backup next   $bytes  the next part of the RDB file; nil after the last one, or an error with the cause
 //! ```
