@@ -15,7 +15,7 @@ const CLUSTER: &[(&str, &str)] =
 /// Returns a call of each command and option that exists for nodes, with arguments that a node would send.
 fn internal_calls(deployment: &str, other: &str, slot: i64) -> Vec<String> {
     let mut calls = vec![format!("CLUSTER MIGRATESLOTS SLOTSRANGE {slot} {slot} NODE {other} NAME n")];
-    for verb in NodeCommand::options().map(|option| option.trim_start_matches("redoubt-")) {
+    for verb in NodeCommand::names() {
         let arguments = match verb {
             "rewind" => format!("redoubt-branch:{}:0 1 key", "0".repeat(40)),
             "member" => format!("{deployment} 0 1 2 1"),

@@ -32,8 +32,8 @@ fn calls(deployment: &str) -> Vec<(String, Vec<String>)> {
             calls.push((command.full_name.to_owned(), words));
         }
     }
-    for option in NodeCommand::options() {
-        for version in [option.to_owned(), option.replacen('-', " 1 ", 1).to_uppercase()] {
+    for verb in NodeCommand::names() {
+        for version in [format!("redoubt 1 {verb}"), format!("REDOUBT 1 {}", verb.to_uppercase())] {
             for arguments in [String::new(), deployment.to_owned(), format!("{deployment} 1 1")] {
                 let line = format!("REPLCONF {version} {arguments}");
                 calls.push((line.clone(), line.split_whitespace().map(str::to_owned).collect()));

@@ -126,7 +126,7 @@ fn replconf(call: &mut ServerCall<'_, '_>) -> OpResult {
         }
         ReplconfAction::GetAck => {}
         ReplconfAction::Member(_) if !shared.replication.is_watched() => {
-            return Err(CommandError::text("ERR Unrecognized REPLCONF option: redoubt-member"));
+            return Err(CommandError::text("ERR Unrecognized REPLCONF option: redoubt"));
         }
         ReplconfAction::Member(member) => {
             let ours = shared.replication.greet(call.client(), &member);

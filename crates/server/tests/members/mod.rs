@@ -116,12 +116,12 @@ fn strangers_are_refused_by_both_sides() {
         .start()
         .expect("a free port");
     let mut client = connect(&plain);
-    let line = format!("REPLCONF redoubt-member {:x} 0 2 2 1", primary.cluster);
+    let line = format!("REPLCONF redoubt 1 member {:x} 0 2 2 1", primary.cluster);
     assert!(text(client.line(&line)).contains("Unrecognized REPLCONF option"));
     let mut client = primary.client();
     assert!(matches!(client.line(&line), TestReply::Status(text) if text.starts_with(b"MEMBER ")));
-    assert!(text(client.line("REPLCONF redoubt-member 1 0 2 2 1")).contains("another deployment"));
-    assert!(primary.line("REPLCONF redoubt-member x 0 2 2 1").contains("syntax"));
+    assert!(text(client.line("REPLCONF redoubt 1 member 1 0 2 2 1")).contains("another deployment"));
+    assert!(primary.line("REPLCONF redoubt 1 member x 0 2 2 1").contains("syntax"));
 }
 
 #[test]
