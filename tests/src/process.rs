@@ -100,6 +100,22 @@ pub fn printed(output: &Output) -> String {
     String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).trim().to_owned()
 }
 
+/// Starts a server that must end with exit code 1, and returns what it has printed.
+///
+/// # Panics
+/// When it goes on running, or ends in another way.
+pub fn refused_start(command: &mut Command) -> String {
+    let folder = crate::data::TestDir::empty();
+    let path = folder.0.join("printed");
+    let file = std::fs::File::create(&path).expect("the folder is the test's");
+    command.stdin(Stdio::null()).stdout(file.try_clone().expect("a descriptor is free")).stderr(file);
+    let mut server = ChildGuard(command.spawn().unwrap_or_else(|error| panic!("{command:?}: {error}")));
+    let status = until_some("the start is refused", || server.0.try_wait().expect("the process is ours"));
+    let printed = std::fs::read_to_string(path).expect("the server prints text");
+    assert_eq!(status.code(), Some(1), "{printed}");
+    printed
+}
+
 /// Starts a server, writes, kills it, starts it again and reads. The command gets options; `folder` is where its data go, as it sees it.
 ///
 /// # Panics

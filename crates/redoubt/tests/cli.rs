@@ -3,7 +3,7 @@
 
 use redoubt_tests::data::TestDir;
 use redoubt_tests::ports::free_port;
-use redoubt_tests::process::{ChildGuard, signal};
+use redoubt_tests::process::{ChildGuard, refused_start, signal};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::process::{Command, Output, Stdio};
@@ -460,4 +460,23 @@ fn a_file_or_folder_hides_no_command_unless_it_is_a_configuration() {
 #[test]
 fn peers_without_failover_cause_a_warning() {
     assert!(log_of_a_start(&["--ha-peers", "127.0.0.1:1"]).contains("ha-peers has no effect"));
+}
+
+#[test]
+fn a_name_that_acl_setuser_refuses_is_refused_in_each_source_of_users() {
+    let folder = TestDir::empty();
+    let (file, port) = (folder.0.join("users"), free_port().to_string());
+    let path = file.to_str().unwrap();
+    let start = |arguments: &[&str], users_file: &str| {
+        let mut command = Command::new(PROGRAM);
+        command.args(arguments).args(["--bind", "127.0.0.1", "--port", &port, "--dir", folder.path()]);
+        let why = refused_start(command.env("REDOUBT_USERS_FILE", users_file));
+        assert!(why.contains("Usernames can't contain spaces"), "{arguments:?}: {why}");
+    };
+    for name in ["default on >secret ~* +@all", "default\ton", " default"] {
+        start(&["--user", name], "");
+        std::fs::write(&file, format!("user \"{name}\" on\n")).unwrap();
+        start(&[path], "");
+        start(&[], path);
+    }
 }

@@ -20,7 +20,7 @@ pub use denial::{Denial, DenialContext};
 pub use log::{AclLogEntry, DenialLog};
 pub use selector::Selector;
 pub use user::{Sha256Hash, User, merge_selectors};
-pub use users::{AclFileError, DEFAULT, Users, parse_users, split_at_blanks, text_lines};
+pub use users::{AclFileError, DEFAULT, Users, is_valid_name, parse_users, split_at_blanks, text_lines};
 
 /// Error for an invalid ACL rule, with Redis's text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

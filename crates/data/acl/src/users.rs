@@ -7,6 +7,12 @@ use std::sync::Arc;
 /// The name of the user that every connection begins with.
 pub const DEFAULT: &[u8] = b"default";
 
+/// False for a user name with a character at which the lines of ACL files are split.
+#[must_use]
+pub fn is_valid_name(name: &[u8]) -> bool {
+    !name.iter().any(|byte| byte.is_ascii_whitespace() || *byte == 0)
+}
+
 /// Error for an invalid line of an ACL file: the line number and the reason.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{line}: {reason}")]
@@ -108,6 +114,17 @@ impl Users {
         Ok(user)
     }
 
+    /// Creates the user of a line in a file or of an argument, with the checks of ACL SETUSER.
+    ///
+    /// # Errors
+    /// The name or the rule that makes no sense, and why.
+    pub fn of_line<W: AsRef<[u8]>>(name: &str, rules: &[W], channels_by_default: bool) -> Result<User, String> {
+        if !is_valid_name(name.as_bytes()) {
+            return Err("Usernames can't contain spaces or null characters. Give the name and each rule as a word of its own".into());
+        }
+        Users::made_of(name.as_bytes(), rules, channels_by_default)
+    }
+
     /// Parses the text of an `aclfile`, with lines like `user alice on >secret ~cached:* +get`, and returns its users.
     /// If no line defines the default user, that of `self` is taken.
     ///
@@ -157,7 +174,7 @@ pub fn parse_users(
         if !keyword.eq_ignore_ascii_case("user") {
             return Err("a line begins with 'user', then come the name and the rules".into());
         }
-        let user = Users::made_of(name.as_bytes(), rules, channels_by_default)?;
+        let user = Users::of_line(name, rules, channels_by_default)?;
         users
             .insert(name.clone(), user)
             .map_or(Ok(()), |_| Err(format!("the user '{name}' has a line already")))

@@ -16,7 +16,7 @@ pub(super) fn parse(words: &[&str], all_channels: bool) -> Result<(User, Option<
     let Some((name, rules)) = words.split_first() else {
         return Err("wrong number of arguments".into());
     };
-    let user = Users::made_of(name.as_bytes(), rules, all_channels)?;
+    let user = Users::of_line(name, rules, all_channels)?;
     let mut passwords = rules.iter().filter_map(|rule| rule.strip_prefix('>'));
     Ok((user, passwords.next().map(str::to_owned).filter(|_| passwords.next().is_none())))
 }

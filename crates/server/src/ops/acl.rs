@@ -233,7 +233,7 @@ fn log(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
 fn set_user(call: &mut ServerCall<'_, '_>) -> OpResult {
     let args = call.args;
     let name = args.get(2);
-    if name.iter().any(|byte| byte.is_ascii_whitespace() || *byte == 0) {
+    if !redoubt_acl::is_valid_name(name) {
         return Err(BAD_NAME);
     }
     let rules = merge_selectors(args.rest(3)).map_err(|open| {
