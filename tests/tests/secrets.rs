@@ -8,6 +8,7 @@ use redoubt_tests::{TestClient, TestReply, TestServer, http};
 use std::fs::Permissions;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Part of every password that the test sends.
@@ -117,7 +118,7 @@ fn only_the_owner_may_read_the_raft_files() {
     let mut all = TestDeployment::start(1, &[]);
     let files =
         ["raft.redb", "raft.redb.damaged", "raft.redb.forgotten"].map(|name| all.nodes[0].dir.join(name));
-    let mode = |path: &std::path::Path| path.metadata().unwrap().permissions().mode() & 0o777;
+    let mode = |path: &Path| path.metadata().unwrap().permissions().mode() & 0o777;
     assert_eq!(mode(&files[0]), 0o600);
     all.nodes[0].kill();
     for path in &files {
@@ -127,4 +128,42 @@ fn only_the_owner_may_read_the_raft_files() {
     all.nodes[0].start();
     all.wait_ready();
     assert_eq!(files.map(|path| mode(&path)), [0o600; 3]);
+}
+
+/// Returns the files below a folder that any user of the machine could read, and that have a text.
+fn readable_files_with(text: &str, folder: &Path) -> Vec<PathBuf> {
+    let paths = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+    let found = |path: PathBuf| match path.metadata().unwrap() {
+        about if about.permissions().mode() & 0o004 == 0 => Vec::new(),
+        about if about.is_dir() => readable_files_with(text, &path),
+        _ => Vec::from_iter(
+            String::from_utf8_lossy(&std::fs::read(&path).unwrap()).contains(text).then_some(path),
+        ),
+    };
+    paths.flat_map(found).collect()
+}
+
+#[test]
+fn other_users_read_no_data_in_new_files_in_backups_or_in_files_that_a_start_finds() {
+    let mut server =
+        TestServer::ours(&[("appendonly", "yes"), ("appendfsync", "always"), ("rdbcompression", "no")]);
+    server.client().run_all(&[&format!("SET key {MARK}"), "SAVE"]);
+    let (url, backup) = (format!("redis://{}", server.address()), server.dir.join("backup.rdb"));
+    let made = redoubt_tests::moving::command(&["backup", "--from", &url, backup.to_str().unwrap()])
+        .output()
+        .unwrap();
+    assert!(made.status.success(), "{made:?}");
+    assert_eq!(readable_files_with(MARK, &server.dir), [""; 0].map(PathBuf::from));
+
+    server.kill();
+    std::fs::rename(backup, server.dir.join("dump.rdb.set-aside-1")).unwrap();
+    assert!(
+        std::process::Command::new("chmod").args(["-R", "o+rX"]).arg(&server.dir).status().unwrap().success()
+    );
+    assert_eq!(readable_files_with(MARK, &server.dir).len(), 3);
+    server.start();
+    redoubt_tests::wait::until("the data are loaded", || {
+        server.ask("GET key").is_some_and(|value| value.text() == MARK)
+    });
+    assert_eq!(readable_files_with(MARK, &server.dir), [""; 0].map(PathBuf::from));
 }

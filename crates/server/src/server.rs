@@ -119,6 +119,9 @@ impl Builder {
         redoubt_failover::choose_persistence(&mut self.config).map_err(StartError::Ha)?;
         settings::restore_tls(&mut self.config).map_err(StartError::Ha)?;
         let values = self.config.values();
+        if self.disk.is_none() {
+            redoubt_durability::make_files_private(&values);
+        }
         let http = std::mem::take(&mut listeners.http);
         let addresses = addresses_of(&listeners.clients, ClientPort::Plain).collect();
         let port = announced_port(&listeners.clients);

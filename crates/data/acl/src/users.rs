@@ -118,7 +118,11 @@ impl Users {
     ///
     /// # Errors
     /// The name or the rule that makes no sense, and why.
-    pub fn of_line<W: AsRef<[u8]>>(name: &str, rules: &[W], channels_by_default: bool) -> Result<User, String> {
+    pub fn of_line<W: AsRef<[u8]>>(
+        name: &str,
+        rules: &[W],
+        channels_by_default: bool,
+    ) -> Result<User, String> {
         if !is_valid_name(name.as_bytes()) {
             return Err("Usernames can't contain spaces or null characters. Give the name and each rule as a word of its own".into());
         }

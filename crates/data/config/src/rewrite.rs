@@ -184,7 +184,7 @@ fn write_in_place(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
 }
 
 fn write_temporary(temporary: &Path, path: &Path, bytes: &[u8]) -> std::io::Result<()> {
-    let mut file = std::fs::File::create(temporary)?;
+    let mut file = redoubt_fsync::private_file().write(true).create(true).truncate(true).open(temporary)?;
     if let Ok(old) = std::fs::metadata(path) {
         file.set_permissions(old.permissions())?;
     }

@@ -1,5 +1,6 @@
 //! The files persistence writes to, over `std::fs`.
 
+use redoubt_fsync::{private_file, private_folder};
 use redoubt_persistence::disk::{File, Folder, Source, Syncer};
 use std::fs::{self, OpenOptions};
 use std::io::{Result, Write};
@@ -123,7 +124,7 @@ impl Drop for LockedFile {
 
 impl Folder for DiskFolder {
     fn lock(&self, name: &str) -> Result<Box<dyn Send + Sync>> {
-        let file = OpenOptions::new().append(true).create(true).open(self.file(name))?;
+        let file = private_file().append(true).create(true).open(self.file(name))?;
         match file.try_lock() {
             Ok(()) => {}
             Err(fs::TryLockError::Error(error)) => {
@@ -135,17 +136,19 @@ impl Folder for DiskFolder {
     }
 
     fn create(&self, name: &str) -> Result<Box<dyn File>> {
-        Ok(Box::new(DiskFile(fs::File::create(self.file(name))?.into())))
+        Ok(Box::new(DiskFile(
+            private_file().write(true).create(true).truncate(true).open(self.file(name))?.into(),
+        )))
     }
 
     fn append(&self, name: &str) -> Result<Box<dyn File>> {
-        let file = OpenOptions::new().append(true).create(true).open(self.file(name))?;
+        let file = private_file().append(true).create(true).open(self.file(name))?;
         Ok(Box::new(DiskFile(file.into())))
     }
 
     #[cfg_attr(not(target_os = "linux"), allow(unused_variables))]
     fn open_in_place(&self, name: &str, reserved: u64) -> Result<Box<dyn File>> {
-        let file = OpenOptions::new().write(true).create(true).truncate(false).open(self.file(name))?;
+        let file = private_file().write(true).create(true).truncate(false).open(self.file(name))?;
         // Not every file system can do that, and the identity then says so.
         #[cfg(target_os = "linux")]
         let _ = rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::KEEP_SIZE, 0, reserved);
@@ -222,7 +225,7 @@ impl Folder for DiskFolder {
     }
 
     fn make_subfolder(&self, name: &str) -> Result<Arc<dyn Folder>> {
-        match fs::create_dir(self.file(name)) {
+        match private_folder().create(self.file(name)) {
             Err(error) if error.kind() != std::io::ErrorKind::AlreadyExists => Err(error),
             _ => self.subfolder(name),
         }

@@ -159,7 +159,7 @@ impl CheckedPart {
         if Path::new(path).is_dir() {
             return Err(format!("{path} is a folder"));
         }
-        let file = File::options()
+        let file = redoubt_fsync::private_file()
             .read(true)
             .write(true)
             .create(true)
@@ -174,6 +174,8 @@ impl CheckedPart {
         }
         let part = CheckedPart { path: path.to_owned(), file, bytes: 0, is_kept: false };
         part.file.set_len(0).map_err(failed)?;
+        // An earlier attempt may have left the file. Not every file system has modes.
+        let _ = redoubt_fsync::make_private(Path::new(&name));
         if options.setup.users {
             part.file.set_permissions(fs::Permissions::from_mode(0o600)).map_err(failed)?;
         }

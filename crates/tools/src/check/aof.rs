@@ -372,7 +372,7 @@ impl AofFileCheck<'_> {
         if kept.is_file() {
             fs::rename(kept, unused_name(kept))?;
         }
-        let mut copy = File::create_new(kept)?;
+        let mut copy = redoubt_fsync::private_file().write(true).create_new(true).open(kept)?;
         io::copy(&mut file, &mut copy)?;
         copy.sync_all()?;
         sync_name(kept)

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 
 /// Folder of the periodic snapshots, below `dir`.
-const FOLDER: &str = "snapshots";
+pub(crate) const FOLDER: &str = "snapshots";
 const NOBODY: u64 = u64::MAX;
 /// Longest wait after a snapshot could not be kept, seconds.
 const RETRY_SECONDS: i64 = 300;
@@ -98,7 +98,7 @@ fn sync(path: &Path) -> io::Result<()> {
 }
 
 fn keep(folder: &Path, file: &Path, count: usize) -> io::Result<()> {
-    fs::create_dir_all(folder)?;
+    redoubt_fsync::private_folder().recursive(true).create(folder)?;
     let path = folder.join(format!("dump-{}.rdb", unix_ms() / 1000));
     // The file is replaced by the next save, never changed. Not every file system has links.
     if fs::hard_link(file, &path).is_err() {

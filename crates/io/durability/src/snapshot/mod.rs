@@ -11,7 +11,7 @@ mod sink;
 mod staging;
 mod stall;
 
-pub(crate) use kept::KeptSnapshots;
+pub(crate) use kept::{FOLDER as KEPT_FOLDER, KeptSnapshots};
 pub use redoubt_engine::client::job::BackgroundJob as Errand;
 pub(crate) use run::any_field_expires;
 pub use saves::emptied;

@@ -173,7 +173,7 @@ impl Target for FullSyncTarget {
 /// A file that is gone once it is closed.
 fn nameless_file(folder: &Path) -> io::Result<File> {
     let path = folder.join(format!("temp-repl-{}.rdb", std::process::id()));
-    let file = File::options().read(true).write(true).create_new(true).open(&path)?;
+    let file = redoubt_fsync::private_file().read(true).write(true).create_new(true).open(&path)?;
     std::fs::remove_file(&path)?;
     Ok(file)
 }
