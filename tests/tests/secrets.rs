@@ -4,6 +4,7 @@
 use redoubt_tests::client::encode;
 use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::ports::free_port;
+use redoubt_tests::process::ChildGuard;
 use redoubt_tests::{TestClient, TestReply, TestServer, http};
 use std::fs::Permissions;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -130,6 +131,12 @@ fn only_the_owner_may_read_the_raft_files() {
     assert_eq!(files.map(|path| mode(&path)), [0o600; 3]);
 }
 
+fn program(arguments: &[&str]) -> std::process::Command {
+    let mut command = std::process::Command::new(redoubt_tests::server::our_program());
+    command.args(arguments);
+    command
+}
+
 /// Returns the files below a folder that any user of the machine could read, and that have a text.
 fn readable_files_with(text: &str, folder: &Path) -> Vec<PathBuf> {
     let paths = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
@@ -149,9 +156,7 @@ fn other_users_read_no_data_in_new_files_in_backups_or_in_files_that_a_start_fin
         TestServer::ours(&[("appendonly", "yes"), ("appendfsync", "always"), ("rdbcompression", "no")]);
     server.client().run_all(&[&format!("SET key {MARK}"), "SAVE"]);
     let (url, backup) = (format!("redis://{}", server.address()), server.dir.join("backup.rdb"));
-    let made = redoubt_tests::moving::command(&["backup", "--from", &url, backup.to_str().unwrap()])
-        .output()
-        .unwrap();
+    let made = program(&["backup", "--from", &url, backup.to_str().unwrap()]).output().unwrap();
     assert!(made.status.success(), "{made:?}");
     assert_eq!(readable_files_with(MARK, &server.dir), [""; 0].map(PathBuf::from));
 
@@ -166,4 +171,34 @@ fn other_users_read_no_data_in_new_files_in_backups_or_in_files_that_a_start_fin
         server.ask("GET key").is_some_and(|value| value.text() == MARK)
     });
     assert_eq!(readable_files_with(MARK, &server.dir), [""; 0].map(PathBuf::from));
+}
+
+/// Waits until the process list shows a process with this text and without a password.
+fn await_hidden(process: &ChildGuard, shown: &str) {
+    redoubt_tests::wait::until(&format!("the process list has only {shown}"), || {
+        let line =
+            std::fs::read_to_string(format!("/proc/{}/cmdline", process.0.id())).unwrap().replace('\0', " ");
+        line.contains(shown) && !line.contains(MARK)
+    });
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn no_password_stays_in_the_process_list() {
+    let settings = secret_settings(&mut TestServer::ours(&[]).client());
+    let (folder, port) = (redoubt_tests::data::TestDir::empty(), free_port().to_string());
+    for is_joined in [false, true] {
+        let mut command = program(&["--dir", folder.path(), "--bind", "127.0.0.1"]);
+        for name in &settings {
+            let words = [format!("--{name}"), format!("--{MARK}")];
+            command.args(if is_joined { vec![words.join(" ")] } else { words.into() });
+        }
+        command.args(["--user", "app", "on", &format!(">{MARK}"), "--port", &port]);
+        await_hidden(&ChildGuard::start(&mut command), &format!("--port {port}"));
+    }
+    // It never answers, so the tool goes on waiting.
+    let silent = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    let url = format!("redis://:{MARK}@{}", silent.local_addr().unwrap());
+    let mut backup = program(&["backup", "--from", &url, "backup.rdb"]);
+    await_hidden(&ChildGuard::start(backup.current_dir(folder.path())), " backup ");
 }

@@ -105,6 +105,25 @@ fn sources(mut args: &[String]) -> Result<ConfigSources, String> {
     Ok(sources)
 }
 
+/// Returns for each of a server's arguments how many of its first bytes other users may see: none of a password or of a user's rules.
+pub(crate) fn public_lengths(args: &[String]) -> Vec<usize> {
+    // `waits`: the option has no value yet, so the next argument is one even if it begins with dashes.
+    let (mut is_secret, mut waits) = (false, false);
+    let length = |arg: &String| {
+        let name = arg.split_ascii_whitespace().next().unwrap_or_default();
+        let setting = name.trim_start_matches("--");
+        let names_secret = Config::is_secret(setting) || setting.eq_ignore_ascii_case("user");
+        // Redis takes the first setting without its dashes.
+        if (is_secret && waits) || !(arg.starts_with("--") || (names_secret && !is_secret)) {
+            waits = false;
+            return if is_secret { 0 } else { arg.len() };
+        }
+        (is_secret, waits) = (names_secret, name == arg);
+        if is_secret { name.len() + 1 } else { arg.len() }
+    };
+    args.iter().map(length).collect()
+}
+
 /// Reads the configuration from everywhere the command line names. `stdin` reads the standard input to its end.
 pub(crate) fn load(
     sources: &ConfigSources,

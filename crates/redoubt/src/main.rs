@@ -61,6 +61,7 @@ fn main() -> ExitCode {
         return end(Err(cli::NO_SENTINEL.into()));
     }
     let request = cli::parse(&args);
+    hide_secrets(&args, request == Ok(CliCommand::Tool));
     match request {
         Ok(CliCommand::Version) => {
             let (own, redis) = (version::REDOUBT_VERSION, version::REDIS_VERSION);
@@ -90,6 +91,16 @@ fn main() -> ExitCode {
         }
         Err(error) => end(Err(error)),
     }
+}
+
+/// Takes passwords out of the process list. A tool shows only its name, because any of its addresses may have a password in it.
+fn hide_secrets(args: &[String], is_tool: bool) {
+    let lengths = if is_tool { vec![args[0].len()] } else { cli::public_lengths(args) };
+    let first = redoubt_os::process::arguments().len() - args.len();
+    redoubt_os::process::hide_arguments(|index| match index.checked_sub(first) {
+        Some(index) => lengths.get(index).copied().unwrap_or(0),
+        None => usize::MAX,
+    });
 }
 
 fn end(outcome: Result<(), String>) -> ExitCode {

@@ -5,8 +5,10 @@
 
 use redoubt_config::Values;
 use redoubt_locks::Mutex;
+use std::ffi::OsString;
 use std::io;
 use std::mem::MaybeUninit;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 /// A date and time of day in the local time zone.
@@ -45,6 +47,42 @@ impl LocalTime {
             second: tm.tm_sec,
         }
     }
+}
+
+/// The arguments as the process was started with them, once `hide_arguments` has changed them.
+static ARGUMENTS: OnceLock<Vec<OsString>> = OnceLock::new();
+
+/// Returns the program's name and its arguments, with the parts that `hide_arguments` has hidden.
+pub fn arguments() -> &'static [OsString] {
+    ARGUMENTS.get_or_init(|| std::env::args_os().collect())
+}
+
+/// Overwrites arguments in the process list, which all users of the machine can read. `shown` gets the index of each argument, with 0 for the
+/// program's name, and returns how many of its first bytes stay. Only Linux has a way to do that.
+///
+/// Must be called before any thread is started, because `std::env::args` reads the same memory.
+pub fn hide_arguments(shown: impl Fn(usize) -> usize) {
+    #[cfg(target_os = "linux")]
+    {
+        unsafe extern "C" {
+            /// The C library's pointer to the first argument.
+            static program_invocation_name: *mut u8;
+        }
+        // SAFETY: the C library sets it before `main`, and nothing changes it afterwards.
+        let mut next = unsafe { program_invocation_name };
+        for (index, argument) in arguments().iter().enumerate() {
+            // SAFETY: Linux puts the arguments one behind the other into writable memory, each with a zero byte at its end. No other
+            // thread exists (the contract above), so nothing else uses that memory.
+            let bytes = unsafe { std::slice::from_raw_parts_mut(next, argument.len()) };
+            if bytes != argument.as_encoded_bytes() {
+                return;
+            }
+            bytes.iter_mut().skip(shown(index)).for_each(|byte| *byte = b'*');
+            next = next.wrapping_add(argument.len() + 1);
+        }
+    }
+    #[cfg(not(target_os = "linux"))]
+    let _ = shown;
 }
 
 /// Puts the process in the background: a child goes on in a session of its own, without terminal; the parent ends here.

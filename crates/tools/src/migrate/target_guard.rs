@@ -55,7 +55,7 @@ impl Drop for TargetGuard {
 fn start() -> io::Result<Child> {
     let mut command = Command::new(std::env::current_exe()?);
     command
-        .args(std::env::args_os().skip(1))
+        .args(&redoubt_os::process::arguments()[1..])
         .arg("--guard-target")
         .stdin(Stdio::piped())
         .process_group(0)

@@ -278,7 +278,7 @@ const DATABASES: i64 = redoubt_store::DATABASES_MAX as i64;
 /// The default of a flag that is on while `maxmemory` is set.
 pub(crate) const WITH_MAXMEMORY: &str = "with maxmemory";
 const CPU_LISTS: &str = "threads are placed by the operating system; use taskset or a cpuset";
-const TITLE: &str = "the process keeps its command line as title";
+const TITLE: &str = "the process keeps its command line as title, without the passwords";
 
 const fn int(min: i64, max: i64) -> ValueKind {
     ValueKind::Int { min, max }
