@@ -39,6 +39,7 @@ RUN apt-get update \
     && groupadd --gid 1001 redis-1001 && useradd --uid 1001 --gid 1001 --no-create-home redis-1001
 COPY --from=build /image/ /
 COPY --chmod=755 docker/entrypoint.sh /usr/local/bin/docker-entrypoint.sh
+ENV REDOUBT_IN_IMAGE=yes
 WORKDIR /data
 VOLUME /data
 EXPOSE 6379 6380 9121 16379 26379
@@ -48,12 +49,12 @@ CMD ["redis-server", "--bind", "*", "--maxmemory", "75%", "--http-port", "9121",
 
 FROM gcr.io/distroless/cc-debian13 AS server
 COPY --from=build /image/ /
-ENV PATH=/usr/local/bin
+# With this variable the server does not start without a password, unless ALLOW_EMPTY_PASSWORD=yes is set.
+ENV PATH=/usr/local/bin REDOUBT_IN_IMAGE=yes
 WORKDIR /data
 VOLUME /data
 EXPOSE 6379 6380 9121 16379 26379
 USER 999:999
 HEALTHCHECK --interval=10s --timeout=3s CMD ["redoubt-server", "ping"]
 ENTRYPOINT ["redoubt-server"]
-# A container is reached from other hosts. Set REDOUBT_PASSWORD where others reach them, too.
-CMD ["--bind", "*", "--protected-mode", "no", "--maxmemory", "75%", "--http-port", "9121", "--http-bind", "*"]
+CMD ["--bind", "*", "--maxmemory", "75%", "--http-port", "9121", "--http-bind", "*"]

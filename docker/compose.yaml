@@ -1,8 +1,8 @@
 # Three nodes that fail over, and a client. From the top folder:
+#   export REDOUBT_PASSWORD=$(openssl rand -hex 24) NODE_SECRET=$(openssl rand -hex 24)
 #   docker compose -f docker/compose.yaml up --build --detach
 #   docker compose -f docker/compose.yaml run --rm client redis-cli -h node-1 INFO ha
-# Only this machine reaches the ports. The password is "secret", unless REDOUBT_PASSWORD says another.
-# The nodes admit each other by a password of their own. Set NODE_SECRET, or whoever knows the clients' password can guess it.
+# Only this machine reaches the ports. Keep both values, for example in the file docker/.env. The nodes admit each other by the second.
 # Applications in other containers connect to port 6380 of any node, where each shows itself as the primary.
 x-node: &node
   image: redoubt
@@ -10,8 +10,8 @@ x-node: &node
   stop_grace_period: 60s
   restart: unless-stopped
   environment:
-    REDOUBT_PASSWORD: ${REDOUBT_PASSWORD:-secret}
-    REDOUBT_NODE_PASSWORD: ${REDOUBT_PASSWORD:-secret}-${NODE_SECRET:-of-nodes}
+    REDOUBT_PASSWORD: ${REDOUBT_PASSWORD:?set the password of the clients}
+    REDOUBT_NODE_PASSWORD: ${REDOUBT_PASSWORD}-${NODE_SECRET:?set a secret that only the nodes have}
   command:
     - --ha-enabled
     - "yes"
@@ -53,7 +53,7 @@ services:
       dockerfile: docker/Dockerfile
       target: compat
     environment:
-      REDISCLI_AUTH: ${REDOUBT_PASSWORD:-secret}
+      REDISCLI_AUTH: ${REDOUBT_PASSWORD}
     profiles: [client]
 
 volumes:

@@ -4,7 +4,7 @@ use redoubt_tests::certificates::TestCertificates;
 use redoubt_tests::data::TestDir;
 use redoubt_tests::needs;
 use redoubt_tests::ports::free_port;
-use redoubt_tests::process::{ChildGuard, printed};
+use redoubt_tests::process::{ChildGuard, printed, refused_start};
 use redoubt_tests::server::our_program;
 use redoubt_tests::wait::until;
 use redoubt_tests::{TestClient, TestReply, TestServer, manual};
@@ -147,14 +147,103 @@ fn compose_builds_once_and_publishes_on_loopback_with_a_password() {
     let Some(mut compose) = needs::program("docker-compose").map(Command::new) else { return };
     compose.args(["-f", "docker/compose.yaml", "--profile", "client", "config"]).current_dir(manual::root());
     // It only reads the file, and needs no engine for that.
-    let output = compose.env_remove("REDOUBT_PASSWORD").output().unwrap();
+    for (missing, given) in [("REDOUBT_PASSWORD", "NODE_SECRET"), ("NODE_SECRET", "REDOUBT_PASSWORD")] {
+        let output = compose.env_remove(missing).env(given, "chosen").output().unwrap();
+        assert!(!output.status.success() && printed(&output).contains(missing), "{}", printed(&output));
+    }
+    let output = compose.env("NODE_SECRET", "other").output().unwrap();
     let text = printed(&output);
     assert!(output.status.success(), "{text}");
     assert_eq!(text.matches("target: server").count(), 1, "{text}");
-    assert_eq!(text.matches("REDOUBT_PASSWORD: secret").count(), 3, "{text}");
+    assert_eq!(text.matches("REDOUBT_PASSWORD: chosen").count(), 3, "{text}");
     let ports: Vec<&str> = text.lines().filter(|line| line.ends_with("/tcp")).map(str::trim).collect();
     assert_eq!(ports, ["- 127.0.0.1:6379:6380/tcp", "- 127.0.0.1:9121:9121/tcp"]);
     assert_eq!(text.matches("--ha-service-port").count(), 3, "{text}");
+}
+
+/// Returns the command that starts the server with the variables of a stage of the Dockerfile and with these, in a network of its own.
+fn in_stage(stage: &str, folder: &TestDir, variables: &[(&str, &str)], arguments: &[&str]) -> Command {
+    let dockerfile = std::fs::read_to_string(manual::root().join("docker/Dockerfile")).unwrap();
+    let lines =
+        dockerfile.split(&format!(" AS {stage}\n")).nth(1).unwrap().split("\nFROM ").next().unwrap().lines();
+    let own = lines.filter_map(|line| line.strip_prefix("ENV ")).flat_map(str::split_whitespace);
+    let mut command = Command::new("unshare");
+    let script = r#"ip link set lo up && ip address add 192.0.2.7/32 dev lo && exec "$@""#;
+    command.args(["--net", "sh", "-c", script, "sh"]).arg(our_program()).args(["--save", ""]).args(arguments);
+    command.envs(own.filter_map(|pair| pair.split_once('=')).filter(|(name, _)| *name != "PATH"));
+    command.envs(variables.iter().copied()).current_dir(folder.path());
+    command
+}
+
+/// Returns what `health` prints on another address than the loopback, in the network of a server that has started.
+fn health_from_outside(server: &ChildGuard, password: &str) -> (bool, String) {
+    let network = format!("/proc/{}/ns/net", server.0.id());
+    let ask = |words: &[&str]| {
+        let mut command = Command::new("nsenter");
+        command.arg(format!("--net={network}")).arg(our_program()).args(words);
+        command.env("REDISCLI_AUTH", password).output().unwrap()
+    };
+    until("the server has its own network", || {
+        std::fs::read_link(&network).unwrap() != std::fs::read_link("/proc/self/ns/net").unwrap()
+    });
+    until("the server answers", || {
+        ask(&["ping"]).status.success() || printed(&ask(&["ping"])).contains("PASS")
+    });
+    redoubt_tests::wait::until_some("the server has loaded", || {
+        let output = ask(&["health", "-h", "192.0.2.7"]);
+        let text = printed(&output);
+        (!text.to_lowercase().contains("loading")).then_some((output.status.success(), text))
+    })
+}
+
+#[test]
+fn no_image_serves_other_machines_without_a_password_or_consent() {
+    if !needs::mounts() || needs::program("ip").is_none() {
+        return;
+    }
+    for stage in ["server", "compat"] {
+        let folder = TestDir::empty();
+        std::fs::write(folder.0.join("password"), "chosen\n").unwrap();
+        std::fs::write(folder.0.join("closed"), "user default on >chosen ~* +@all\n").unwrap();
+        std::fs::write(folder.0.join("open"), "user app on >chosen\n").unwrap();
+        let refusal = |variables: &[(&str, &str)], arguments: &[&str]| {
+            refused_start(&mut in_stage(stage, &folder, variables, arguments))
+        };
+        for (variables, arguments) in [
+            (&[][..], &[][..]),
+            (&[], &["--protected-mode", "no"]),
+            (&[("ALLOW_EMPTY_PASSWORD", "no")], &["--ha-enabled", "yes"]),
+            (&[("REDOUBT_USERS_FILE", "open")], &["--protected-mode", "no"]),
+        ] {
+            assert!(
+                refusal(variables, arguments).contains("ALLOW_EMPTY_PASSWORD=yes"),
+                "{variables:?} {arguments:?}"
+            );
+        }
+        assert!(!folder.0.join("raft.redb").exists(), "a refused node has begun a deployment");
+        for name in ["REDOUBT_PASSWORD", "REDIS_PASSWORD", "REDOUBT_PASSWORD_FILE", "REDOUBT_NODE_PASSWORD"] {
+            assert!(
+                refusal(&[(name, "")], &["--requirepass", "chosen"])
+                    .contains(&format!("{name} is set, but empty"))
+            );
+        }
+        for variable in [
+            ("REDOUBT_PASSWORD", "chosen"),
+            ("REDIS_PASSWORD", "chosen"),
+            ("REDIS_PASSWORD_FILE", "password"),
+            ("REDOUBT_USERS_FILE", "closed"),
+        ] {
+            let data = TestDir::empty();
+            let server =
+                ChildGuard::start(&mut in_stage(stage, &folder, &[variable], &["--dir", data.path()]));
+            let [right, none] = ["chosen", ""].map(|password| health_from_outside(&server, password));
+            assert!(right.0 && !none.0, "{variable:?}: {right:?}, {none:?}");
+        }
+        let consent = [("ALLOW_EMPTY_PASSWORD", "yes"), ("REDIS_PASSWORD", "")];
+        let data = TestDir::empty();
+        let open = health_from_outside(&ChildGuard::start(&mut in_stage(stage, &data, &consent, &[])), "");
+        assert!(open.0, "{open:?}");
+    }
 }
 
 /// The root of the image: a finished one, or one that is built with the server under test.

@@ -9,6 +9,7 @@ use redoubt_server::internal::LoadError;
 use redoubt_server::internal::Shared;
 use redoubt_server::internal::{Shutdown, release_clients};
 use redoubt_server::{Handle, SecretFiles, Server, StartError};
+use redoubt_tools::password;
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
@@ -87,14 +88,12 @@ fn open(config: &Config, founders: Founders, signals: &process::Signals) -> Resu
     const TRY_EVERY: Duration = Duration::from_millis(250);
     const LOG_EVERY: Duration = Duration::from_secs(30);
     let (values, mut logs_at) = (config.values(), Instant::now());
-    let node_password = |name| std::env::var(name).ok().filter(|text| !text.is_empty());
     loop {
         let builder = Server::builder().whole_process().config(config.clone()).founders(founders);
-        let builder =
-            builder.external_password(redoubt_tools::password::read(|name| std::env::var(name).ok())?);
+        let builder = builder.external_password(password::read(password::variable)?);
         let builder = builder.node_password(
-            node_password("REDOUBT_NODE_PASSWORD"),
-            node_password("REDOUBT_NODE_PASSWORD_FILE").map(Into::into),
+            password::variable("REDOUBT_NODE_PASSWORD"),
+            password::variable("REDOUBT_NODE_PASSWORD_FILE").map(Into::into),
         );
         let error = match builder.secret_files(secret_files()).open() {
             Err(StartError::Listen(error))
@@ -120,8 +119,8 @@ fn open(config: &Config, founders: Founders, signals: &process::Signals) -> Resu
 }
 
 /// Returns the files that the environment names. The server follows their changes.
-fn secret_files() -> SecretFiles {
-    let path = |name: &str| std::env::var_os(name).filter(|path| !path.is_empty()).map(Into::into);
+pub(crate) fn secret_files() -> SecretFiles {
+    let path = |name: &str| password::variable(name).map(Into::into);
     SecretFiles { password: path("REDOUBT_PASSWORD_FILE"), users: path("REDOUBT_USERS_FILE") }
 }
 
@@ -129,6 +128,7 @@ fn serve(config: Config, values: &Values, signals: process::Signals) -> Result<(
     let stateful_set = StatefulSet::from_environment()?.filter(|_| values.ha.enabled);
     let founders = if stateful_set.is_some() { Founders::Unknown } else { Founders::Configured };
     let Some(server) = open(&config, founders, &signals)? else { return Ok(()) };
+    crate::image::check_password(&config, server.shared().acl.users().default_user())?;
     logging::serve(server.shared());
     tracing::warn!("Server initialized");
     let follower =

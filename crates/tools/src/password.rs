@@ -2,6 +2,55 @@
 
 use redoubt_config::{Config, decode_text};
 
+/// The variable with which an operator consents to a server without a password. Bitnami's image of Redis has the same.
+pub const ALLOW_EMPTY: &str = "ALLOW_EMPTY_PASSWORD";
+
+/// Our variables for passwords, each with its name in Bitnami's image.
+const VARIABLES: [(&str, &str); 4] = [
+    ("REDOUBT_PASSWORD", "REDIS_PASSWORD"),
+    ("REDOUBT_PASSWORD_FILE", "REDIS_PASSWORD_FILE"),
+    ("REDOUBT_NODE_PASSWORD", "REDIS_MASTER_PASSWORD"),
+    ("REDOUBT_NODE_PASSWORD_FILE", "REDIS_MASTER_PASSWORD_FILE"),
+];
+
+/// True if the process runs in one of our images, which set this variable.
+pub fn is_in_image() -> bool {
+    std::env::var_os("REDOUBT_IN_IMAGE").is_some_and(|value| value == "yes")
+}
+
+/// True if the operator consents to a server without a password.
+pub fn allows_empty() -> bool {
+    std::env::var(ALLOW_EMPTY).is_ok_and(|value| ["yes", "true", "1"].contains(&&*value.to_ascii_lowercase()))
+}
+
+/// Returns the names under which a variable is read, in their order. Elsewhere than in an image, Bitnami's names may be meant for a client.
+fn names_of(own: &str) -> impl Iterator<Item = &str> {
+    let other = VARIABLES.iter().find(|(name, _)| *name == own && is_in_image());
+    other.map(|(_, other)| *other).into_iter().chain([own])
+}
+
+/// Returns a variable of the environment, unless it is empty.
+pub fn variable(name: &str) -> Option<String> {
+    names_of(name).find_map(|name| std::env::var(name).ok().filter(|value| !value.is_empty()))
+}
+
+/// Checks that no variable for a password is set without giving one, as it is after a typing error in a script.
+///
+/// # Errors
+/// Names such a variable.
+pub fn refuse_empty_variables() -> Result<(), String> {
+    for name in VARIABLES.iter().flat_map(|(own, _)| names_of(own)) {
+        match std::env::var(name) {
+            Ok(value) if value.trim().is_empty() && !allows_empty() => {
+                return Err(format!("{name} is set, but empty. Give it a value, or remove it"));
+            }
+            Err(std::env::VarError::NotUnicode(_)) => return Err(format!("{name} is not UTF-8 text")),
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
 /// The password that the environment has, or the file that it names.
 ///
 /// # Errors

@@ -440,7 +440,11 @@ fn manifests(release: &HelmRelease<'_>) -> Result<()> {
         &release
             .kubectl(&format!("apply --dry-run=client --output=json --kustomize={}", folder.display()))?,
     )?;
-    let objects: Vec<Value> = items(&all["items"]).cloned().map(for_tests).collect();
+    let mut objects: Vec<Value> = items(&all["items"]).cloned().map(for_tests).collect();
+    ensure!(objects.iter().all(|object| object["kind"] != "Secret"), "the manifests ship a password");
+    let (metadata, data) =
+        (json!({"name": "redoubt-password"}), json!({"password": crate::client::PASSWORD}));
+    objects.push(json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": data}));
     all["items"] = objects.into();
     release.apply(&all)?;
     release.kubectl("rollout status statefulset redoubt --timeout=240s")?;
@@ -450,11 +454,9 @@ fn manifests(release: &HelmRelease<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Returns an object of the plain manifests with the image, the password and the small requests of the tests.
+/// Returns an object of the plain manifests with the image and the small requests of the tests.
 fn for_tests(mut object: Value) -> Value {
-    if object["kind"] == "Secret" {
-        object["stringData"] = json!({"password": crate::client::PASSWORD});
-    } else if object["kind"] == "StatefulSet" {
+    if object["kind"] == "StatefulSet" {
         let container = &mut object["spec"]["template"]["spec"]["containers"][0];
         (container["image"], container["resources"]["requests"]) =
             ("redoubt:test".into(), json!({"cpu": "20m", "memory": "64Mi"}));

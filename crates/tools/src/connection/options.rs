@@ -101,7 +101,7 @@ impl NodeOptions {
             .find_map(variable)
             .filter(|password| !password.is_empty());
         match self.password.clone().or(of_clients) {
-            None => crate::password::read(variable).map_err(ToolError::Usage),
+            None => crate::password::read(crate::password::variable).map_err(ToolError::Usage),
             given => Ok(given),
         }
     }

@@ -2,7 +2,9 @@
 {{- define "redoubt.settings" -}}
 {{- $name := include "redoubt.name" . -}}
 bind * -::*
+{{- if not .Values.auth.enabled }}
 protected-mode no
+{{- end }}
 dir /data
 http-port 9121
 http-bind * -::*

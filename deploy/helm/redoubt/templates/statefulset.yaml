@@ -51,6 +51,8 @@ env:
   {{- end }}
   {{- if .Values.auth.enabled }}
   - {name: REDOUBT_PASSWORD_FILE, value: /password/{{ include "redoubt.secretKey" . }}}
+  {{- else }}
+  - {name: ALLOW_EMPTY_PASSWORD, value: "yes"}
   {{- end }}
   {{- if include "redoubt.nodeSecret" . }}
   - {name: REDOUBT_NODE_PASSWORD_FILE, value: /node-password/password}
