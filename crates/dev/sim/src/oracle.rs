@@ -10,7 +10,7 @@ use crate::process::SimSetup;
 use crate::raft::{PayloadKind, SimLogEntry};
 use redoubt_ha::entry::{TopologyChange, TopologyEntry};
 use redoubt_ha::topology::{Shard, Topology};
-use redoubt_ha::{ControlFormat, DeploymentEntry, Epoch, Fact, NodeId, Process, ShardId};
+use redoubt_ha::{ControlFormat, DeploymentEntry, DeploymentFacts, Epoch, Fact, NodeId, Process, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
@@ -21,6 +21,8 @@ pub(crate) struct Oracle {
     entries: Vec<Rc<SimLogEntry>>,
     group: Option<u64>,
     pub(crate) topology: Topology,
+    /// All agreed facts, with the same topology.
+    pub(crate) facts: DeploymentFacts,
     /// Nodes that operators wanted to be forgotten.
     pub(crate) asked_to_forget: BTreeSet<NodeId>,
     /// The node that an operator is draining.
@@ -280,6 +282,9 @@ impl Oracle {
             self.entries.push(logged.clone());
             if let PayloadKind::Entry(DeploymentEntry::Topology(entry)) = &logged.kind {
                 self.on_entry(entry, machines, setup)?;
+            } else if let PayloadKind::Entry(entry) = &logged.kind {
+                // The agreed layout decides whether a later move of slots counts.
+                _ = self.facts.apply(entry, setup.rules);
             }
         }
         let last = raft.commit.checked_sub(1);
@@ -318,8 +323,8 @@ impl Oracle {
         let epochs: BTreeMap<ShardId, Epoch> =
             self.topology.shards.iter().map(|(&id, shard)| (id, shard.epoch)).collect();
         self.check_format(entry)?;
-        let before = self.topology.clone();
-        let applied = self.topology.apply(entry, setup.rules);
+        let applied = self.facts.apply(&entry.clone().into(), setup.rules);
+        let before = std::mem::replace(&mut self.topology, Topology::clone(&self.facts.topology));
         if applied.is_ok() {
             self.check_change(entry, &before, machines, setup)?;
         }

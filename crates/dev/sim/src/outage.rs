@@ -96,7 +96,7 @@ impl Simulation {
         for raft in self.machines.iter_mut().filter_map(|one| one.disk.raft.as_mut()) {
             raft.compact(index, &facts, 0);
         }
-        self.oracle.topology = topology;
+        (self.oracle.facts, self.oracle.topology) = (topology.clone().into(), topology);
         self.note(|| format!("the folders have control format {}", format.0));
         self.faults.insert(PlannedFault::EarlierFormat.name());
     }

@@ -71,7 +71,11 @@ fn longer_histories_by_chance() {
     EventDeck::new(HistoryStep::NAMES).run_sample(90, 90, |seed, deck| {
         let mut rng = fastrand::Rng::with_seed(seed);
         let (setup, mut steps) = (SETUPS[seed as usize % SETUPS.len()], Vec::new());
-        let releases = RELEASES[usize::from(seed % 3 == 0)];
+        let releases = match seed % 9 {
+            0 | 3 => ModelReleases::EarlierRecords,
+            6 => ModelReleases::Switching,
+            _ => ModelReleases::Newest,
+        };
         let mut world = ModelWorld::new(setup, releases, None);
         for _ in 0..12 {
             let step = deck.draw(&mut rng, &world.next_steps());

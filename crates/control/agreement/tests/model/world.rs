@@ -52,7 +52,6 @@ pub(crate) enum ModelReleases {
     #[allow(dead_code, reason = "real processes meet these records in `golden`")]
     EarlierRecords,
     /// All begin with the released program, and the first two are upgraded and rolled back.
-    #[allow(dead_code, reason = "only real processes can differ in this")]
     Switching,
 }
 

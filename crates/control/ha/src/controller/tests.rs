@@ -6,6 +6,7 @@ use crate::event::FailoverCause;
 use crate::fitness::Verdict;
 use crate::ids::{Incarnation, SetVersion, ShardPosition};
 use crate::message::{PrimaryReport, PromotionRequest};
+use crate::stored_copy::{HeldData, PersistenceKind, StorageReport};
 use crate::topology::{Announcement, ONLY_SHARD};
 
 fn process(node: u64, incarnation: u64) -> Process {
@@ -426,18 +427,31 @@ fn its_own_pause_is_nobodys_silence() {
 fn a_node_whose_address_is_taken_is_forgotten() {
     let mut fixture = ControllerFixture::new();
     fixture.quiet = vec![3];
-    let mut replaced = false;
-    for _ in 0..40 {
-        fixture.pass(50);
-        fixture.seq += 1;
-        let mut heartbeat = fixture.heartbeat(2);
-        heartbeat.from = process(4, 1);
-        heartbeat.announcement = announcement(3);
-        fixture.step(ControllerInput::Heartbeat(Box::new(heartbeat)));
-        replaced |= fixture.topology.forgotten.contains(&NodeId(3));
-    }
-    assert!(replaced);
+    let pass_with_newcomer = |fixture: &mut ControllerFixture| {
+        for _ in 0..40 {
+            fixture.pass(50);
+            let storage = StorageReport {
+                persistence: PersistenceKind::AppendOnly,
+                is_ephemeral: false,
+                holds: Some(HeldData::Nothing),
+            };
+            let heartbeat = Heartbeat {
+                from: process(4, 1),
+                announcement: announcement(3),
+                storage: Some(storage),
+                ..fixture.heartbeat(2)
+            };
+            fixture.step(ControllerInput::Heartbeat(Box::new(heartbeat)));
+        }
+    };
+    pass_with_newcomer(&mut fixture);
     assert!(fixture.shard().replicas.contains(&NodeId(4)));
+    assert!(fixture.topology.forgotten.is_empty(), "the new node has no copy yet");
+    let (mandate, Shard { epoch, version, .. }) = (fixture.topology.mandate, fixture.shard().clone());
+    let change = ShardChange::Grow { version, member: process(4, 1) };
+    fixture.apply(&TopologyEntry::Change { mandate, shard: ONLY_SHARD, epoch, change });
+    pass_with_newcomer(&mut fixture);
+    assert!(fixture.topology.forgotten.contains(&NodeId(3)));
 }
 
 #[test]
@@ -503,7 +517,10 @@ fn a_sick_primary_hands_over_only_if_that_can_be_agreed_and_does_no_harm() {
         let mut fixture = ControllerFixture::new();
         assert_eq!(fixture.shard().primary.node, NodeId(1));
         fixture.quiet.extend(down);
-        fixture.verdicts = (1..).zip(verdicts).collect();
+        // The replicas are sick first, because the primary's heartbeat arrives before theirs.
+        fixture.verdicts = (1..).zip(verdicts).skip(1).collect();
+        fixture.pass(50);
+        fixture.verdicts.insert(1, verdicts[0]);
         fixture.pass(2800);
         assert_eq!(
             fixture.orders.first().and_then(|order| order.to),

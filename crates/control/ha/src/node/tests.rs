@@ -454,7 +454,12 @@ fn what_a_node_says_and_hears_does_not_grow_with_the_cluster() {
     }
     let voters: BTreeSet<NodeId> = [3, 5, 7, 9, 11].map(NodeId).into();
     let learners = (1..=1000).map(NodeId).filter(|node| !voters.contains(node)).collect();
-    fixture.tell(NodeInput::Standing(Standing { voters: voters.clone(), learners, ..Standing::default() }));
+    fixture.tell(NodeInput::Standing(Standing {
+        voters: voters.clone(),
+        learners,
+        leader: Some(NodeId(3)),
+        ..Standing::default()
+    }));
     fixture.apply();
     let effects = fixture.tick(100);
     let told: Vec<&Vec<NodeId>> = effects
@@ -464,9 +469,9 @@ fn what_a_node_says_and_hears_does_not_grow_with_the_cluster() {
             _ => None,
         })
         .collect();
-    assert_eq!(*told[0], [2, 3, 5, 7, 9, 11].map(NodeId), "its replica, and who votes");
+    assert_eq!(*told[0], [2, 3].map(NodeId), "its replica, and the Raft leader");
     let (_, told) = fixture.node.listeners();
-    assert_eq!((told.len(), told[0]), (994, NodeId(2)), "its replica does not hear the others either");
+    assert!(told.is_empty(), "only the Raft leader tells the others who is silent");
     // Who is there it hears from the controller, in one message.
     let silent = ControlMessage::Silent(vec![NodeId(2), NodeId(500)]);
     fixture.tell(NodeInput::Message(sender(3, Some(9)), silent));
