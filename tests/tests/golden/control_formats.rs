@@ -3,7 +3,7 @@
 use super::archive::{GoldenArchive, text};
 use super::deployment::{ADDED_USER, GoldenDeployment, StartedMembers, accepted, logged_in};
 use redoubt_tests::node::TestNode;
-use redoubt_tests::wait::{field_in, info_field, until};
+use redoubt_tests::wait::{field_in, until};
 use serde_json::Value;
 
 /// The user whose line a test removes while the nodes are stopped.

@@ -25,7 +25,7 @@ pub(super) struct GoldenDeployment {
     pub(super) started: TestDeployment,
     /// The facts that the nodes must report.
     pub(super) facts: Value,
-    pub(super) members: StartedMembers,
+    members: StartedMembers,
 }
 
 impl GoldenDeployment {
@@ -61,6 +61,9 @@ impl GoldenDeployment {
             let accepted = until_some("the node answers", || accepted(node, &self.facts["withdrawn"]));
             assert_eq!(accepted, [""; 0], "withdrawn logins at the start of {}", node.address());
         }
+        if self.members == StartedMembers::Majority {
+            self.give_up_missing();
+        }
         for (node, stored) in self.nodes() {
             let copies = self.nodes().filter(|(_, other)| other["shard"] == stored["shard"]).count();
             until("the node is ready, and the copies of its shard are in sync", || {
@@ -69,6 +72,32 @@ impl GoldenDeployment {
                 has("ha_ready", "1") && has("ha_in_sync", &copies.to_string())
             });
         }
+    }
+
+    /// Checks that a majority switches the format and knows all members. Then forgets the missing ones, as the manual says: the folders
+    /// are copies, so no node can prove that it has the last write, and a recovery waits for the others.
+    fn give_up_missing(&mut self) {
+        for node in &self.started.nodes {
+            let info = until_some("a majority switches to control format 4", || {
+                let info = ask(node, &["INFO", "ha"])?.text();
+                (field_in(&info, "ha_control_format") == Some("4")).then_some(info)
+            });
+            assert_eq!(
+                sorted(members(&info).iter().map(|member| part(member, "id"))),
+                texts(&self.facts["members"])
+            );
+        }
+        let started = sorted(self.nodes().map(|(_, stored)| text(&stored["id"]).to_owned()));
+        for id in texts(&self.facts["members"]).into_iter().filter(|id| started.iter().all(|own| own != id)) {
+            let is_member = |node| {
+                ask(node, &["INFO", "ha"]).is_none_or(|info| info.text().contains(&format!("id={id}")))
+            };
+            until("the missing member is forgotten", || {
+                ask(&self.started.nodes[0], &["CLUSTER", "FORGET", id]);
+                !self.started.nodes.iter().any(is_member)
+            });
+        }
+        self.facts["members"] = started.into();
     }
 
     /// Returns each started node with the facts about it.
@@ -161,13 +190,8 @@ impl GoldenDeployment {
 
     /// Checks that each node has control format 4.
     pub(super) fn expect_newest_format(&self) {
-        let format = |node| info_field(&mut logged_in(node), "ha", "ha_control_format");
         for node in &self.started.nodes {
-            // 93318ed2, to which a deployment may roll back, serves before it has switched.
-            if self.members == StartedMembers::All {
-                until("the node has control format 4", || format(node) == "4");
-            }
-            assert_eq!(format(node), "4", "the control format of a node that serves");
+            assert_eq!(info_field(&mut logged_in(node), "ha", "ha_control_format"), "4");
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::record::record;
 use crate::rules::SafetyRules;
 use crate::steps::AutomaticStep;
 use crate::topology::{ControlFormat, Topology};
-use redoubt_agreement::LoginFact;
+use redoubt_agreement::{AgreedItem, LoginFact};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -37,9 +37,12 @@ pub struct DeploymentFacts {
     pub user_deletions: u64,
     /// The inputs of a cluster's plan.
     pub(crate) layout: Option<Arc<AgreedLayout>>,
+    /// The users that were deleted before the switch to format 4, each until `logins` has a line of it. The oldest builds have recorded
+    /// no lines, so only this tells such a user in a file from a new one. No entry's outcome depends on it, because 93318ed2 lacks it.
+    pub deleted_earlier: Arc<BTreeSet<String>>,
 }
 
-record!(DeploymentFacts { required: 1 topology; optional: 2 logins, 3 limit_setters, 4 epochs, 5 databases, 6 user_deletions, 7 layout });
+record!(DeploymentFacts { required: 1 topology; optional: 2 logins, 3 limit_setters, 4 epochs, 5 databases, 6 user_deletions, 7 layout, 8 deleted_earlier });
 
 /// An entry of the Raft log. The position of a variant is its number in files, so new ones go last.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -117,7 +120,14 @@ impl DeploymentFacts {
     ) -> Result<TopologyChange, VoidReason> {
         match entry {
             DeploymentEntry::Topology(entry) => return self.change_topology(entry, rules),
-            DeploymentEntry::AddLogin(fact) => _ = Arc::make_mut(&mut self.logins).insert(fact.clone()),
+            DeploymentEntry::AddLogin(fact) => {
+                if let LoginFact::Line(AgreedItem::User(name), _) = fact
+                    && self.deleted_earlier.contains(name)
+                {
+                    Arc::make_mut(&mut self.deleted_earlier).remove(name);
+                }
+                Arc::make_mut(&mut self.logins).insert(fact.clone());
+            }
             DeploymentEntry::RemoveLogin(fact) => _ = Arc::make_mut(&mut self.logins).remove(fact),
             DeploymentEntry::LimitSetter(format) => _ = self.limit_setters.insert(*format),
             DeploymentEntry::EpochStart(shard, epoch, start) => {
@@ -190,7 +200,11 @@ impl DeploymentFacts {
             }
             // A user without rules is deleted.
             TopologyChange::Settings => {
-                topology.users.retain(|_, rules| !rules.is_empty());
+                let deleted = Vec::from_iter(topology.users.extract_if(.., |_, rules| rules.is_empty()));
+                if matches!(entry, TopologyEntry::Fact(Fact::Format(_))) {
+                    Arc::make_mut(&mut self.deleted_earlier)
+                        .extend(deleted.into_iter().map(|(name, _)| name));
+                }
                 self.user_deletions += users.saturating_sub(topology.users.len()) as u64;
             }
             _ => self.forget_former_members(),

@@ -116,7 +116,7 @@ impl AwaitedReply {
             AwaitedReply::Ip => "REPLCONF ip-address",
             AwaitedReply::Capa => "REPLCONF capa",
             AwaitedReply::Version => "REPLCONF version",
-            AwaitedReply::Member => "REPLCONF redoubt-member",
+            AwaitedReply::Member => "REPLCONF redoubt 1 member",
             AwaitedReply::Psync => "PSYNC",
         }
     }
@@ -463,8 +463,8 @@ mod tests {
         let other = member(8).confirmation();
         let epochs = MemberMismatch::Epoch { theirs: 8, ours: 7 };
         assert_eq!(refused(other.trim_end()), SyncError::Stranger(epochs));
-        let step = "REPLCONF redoubt-member";
-        let text = "ERR Unrecognized REPLCONF option: redoubt-member";
+        let step = "REPLCONF redoubt 1 member";
+        let text = "ERR Unrecognized REPLCONF option: redoubt";
         assert_eq!(refused(&format!("-{text}")), SyncError::Refused { step, text: text.into() });
         let wire = format!("+PONG\r\n+OK\r\n+OK\r\n{confirmed}-RESYNC the backlog begins later\r\n");
         let (_, outcome, _) = run(identity.clone(), resume, wire.as_bytes(), &[]);

@@ -148,6 +148,8 @@ fn the_log_and_the_snapshot_of_an_earlier_format_give_the_same_facts() {
     assert_eq!((facts.logins.len(), facts.limit_setters.len(), facts.topology.users.len()), (3, 1, 4));
     Facts::apply(&mut facts, &DeploymentEntry::SWITCH).unwrap();
     assert!(facts.topology.users.keys().eq(["app"]), "the switch drops the deleted users");
+    assert!(facts.deleted_earlier.contains("deleted"), "a line in a file must not bring it back");
+    assert_eq!(DeploymentFacts::from_snapshot(&facts.to_snapshot().unwrap()).unwrap(), facts);
 }
 
 /// Checks a record against its stored line. A failure shows the line that this program writes.

@@ -64,6 +64,9 @@ fn agreement(facts: &DeploymentFacts) -> Agreement {
     let mut agreed = Agreement { values: users.chain(settings).collect(), graces, ..Agreement::default() };
     facts.logins.iter().for_each(|fact| agreed.add_fact(fact.clone()));
     agreed.mark_deleted_users();
+    for name in facts.deleted_earlier.iter() {
+        agreed.values.entry(AgreedItem::User(name.clone())).or_default();
+    }
     let is_outdated = |limit: &String| limit.parse().is_ok_and(|limit: u8| limit < ControlFormat::NEWEST.0);
     agreed.values.retain(|item, value| item.is_user() || item.name() != FORMAT_LIMIT || !is_outdated(value));
     agreed
