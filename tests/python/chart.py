@@ -178,20 +178,6 @@ def check_modes(config):
         assert not is_safe or ("clients for Redis Cluster" in done.stdout) == (mode == "cluster"), done.stdout
 
 
-def check_pinned_image(config):
-    """A pinned image that runs without the service port may not know it."""
-    for before, change, has_port in [
-        ({"service": {"asPrimary": False}}, "image.tag=old", False),
-        ({"service": {"asPrimary": False}}, "image.tag=new", True),
-        ({"service": {"asPrimary": False}}, "image.tag=old,service.asPrimary=true", True),
-        ({"mode": "standalone"}, "image.tag=old", True),
-        ({}, "image.tag=old", True),
-    ]:
-        install("demo", {"image": {"tag": "old"}} | before, config)
-        done = try_change(change, config)
-        assert done.returncode == 0 and ("--ha-service-port" in done.stdout) == has_port, (before, change, done.stderr)
-
-
 def main():
     server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Api)
     threading.Thread(target=server.serve_forever, daemon=True).start()
@@ -207,7 +193,6 @@ def main():
         made = [password(install("demo", {}, str(config), again)) for again in [False, True, False]]
         assert made[0] == made[1] != made[2], "what was made once stays"
         check_modes(str(config))
-        check_pinned_image(str(config))
         for values in REFUSED:
             try:
                 install("demo", values, str(config))

@@ -218,8 +218,13 @@ fn only_the_last_connection_fills_a_slot() {
     };
     let begin = |client: &mut TestClient| {
         client.run("DEBUG MARK-INTERNAL-CLIENT");
-        let ask =
-            |shard: u8| format!("REPLCONF redoubt 1 slot-stream {id} {shard} 1 3300 3300 {} 1", 1 - shard);
+        let name = format!("{:040x}", client.run("CLIENT ID").int());
+        let ask = |shard: u8| {
+            format!(
+                "REPLCONF redoubt 1 slot-stream {id} {shard} 1 3300 3300 {} 1 {name} 3300-3300",
+                1 - shard
+            )
+        };
         (0..2).any(|shard| client.line(&ask(shard)) == ok())
     };
     let restore = |client: &mut TestClient| client.call(&[&b"RESTORE"[..], b"b", b"0", &value, b"REPLACE"]);

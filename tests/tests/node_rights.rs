@@ -29,7 +29,7 @@ fn internal_calls(deployment: &str, other: &str, slot: i64) -> Vec<String> {
             "client" | "compare" => format!("{deployment} LIST"),
             "key-use" => format!("{deployment} lru -"),
             "unblock" => "error".into(),
-            "slot-stream" | "slots" => format!("{deployment} 0 1 9000 9000 1 1"),
+            "slot-stream" => format!("{deployment} 0 1 9000 9000 1 1 move 9000-9000"),
             "slots-end" => "9000 9000".into(),
             "slots-digest" => "0 0 0".into(),
             "slots-seal" | "outcomes" => "0".into(),

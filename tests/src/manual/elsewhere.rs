@@ -8,7 +8,7 @@ use std::fs;
 type Check = fn(&[&str]) -> Result<(), String>;
 
 /// Programs whose commands are looked at and not run.
-const PROGRAMS: [(&str, Check); 10] = [
+const PROGRAMS: [(&str, Check); 11] = [
     // It compiles for minutes.
     ("cargo", cargo),
     // They need a cluster.
@@ -16,6 +16,8 @@ const PROGRAMS: [(&str, Check); 10] = [
     ("kubectl", files),
     // It needs its daemon, and images from elsewhere.
     ("docker", docker),
+    // It only prepares such a command.
+    ("export", no_files),
     // They change the machine.
     ("apt", no_files),
     ("install", no_files),

@@ -77,7 +77,8 @@ fn add_users(deployment: &GoldenDeployment, round: &str) {
 /// No command shows pins. But the cluster plans to undo the operator's moves of slots as soon as it lacks their pins.
 fn expect_pins(deployment: &GoldenDeployment) {
     let mut client = logged_in(&deployment.started.nodes[0]);
-    assert_eq!(field_in(&client.run("INFO ha").text(), "ha_layout_plan"), None);
+    // The recovery may have put the primaries into one zone.
+    until("the plan is finished", || field_in(&client.run("INFO ha").text(), "ha_layout_plan").is_none());
     assert_eq!(deployment.slots(&mut client), deployment.expected_slots());
     client.run("CONFIG SET cluster-auto-rebalance yes");
     until("the slots that are released move", || {

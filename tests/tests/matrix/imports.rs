@@ -54,7 +54,9 @@ impl MoveSite {
     fn request_import(&self, epoch: u64) -> TestClient {
         let (id, mut filler) = (self.target().field("ha", "ha_cluster_id"), self.target().client());
         filler.run("DEBUG MARK-INTERNAL-CLIENT");
-        let line = format!("REPLCONF redoubt 1 slot-stream {id} 1 1 {SLOT} {SLOT} 0 {epoch}");
+        let name = format!("{:040x}", filler.run("CLIENT ID").int());
+        let line =
+            format!("REPLCONF redoubt 1 slot-stream {id} 1 1 {SLOT} {SLOT} 0 {epoch} {name} {SLOT}-{SLOT}");
         filler.send(&Vec::from_iter(line.split(' '))).unwrap();
         filler
     }

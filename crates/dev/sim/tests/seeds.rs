@@ -52,7 +52,7 @@ kinds! {
     branches: Branches, 10, [];
     elections: Elections, 20, [];
     zones: Zones, 3, [22];
-    changes: Changes, 12, [21, 222, 836_430_579_105_796, 744_079_434_228];
+    changes: Changes, 12, [21, 44, 222, 836_430_579_105_796, 744_079_434_228];
     firewalls: Firewalls, 16, [249_010_122, 17_017_223_172];
     sickness: Sickness, 12, [12_762_917_512];
 }
@@ -87,9 +87,9 @@ macro_rules! missed {
 missed! {
     rule_1_start_as_nobody: StartAsNobody in Single 0..200;
     rule_2_leases: Lease in Single 0..200;
-    rule_2_voters_keep_their_promise: VoterPromise in Elections 175..1_000;
-    rule_2_a_leader_by_transfer_waits: TransferWait in Single 258..1_000;
-    rule_2_decisions_need_a_mandate: Mandate in Single 4_787..5_500;
+    rule_2_voters_keep_their_promise: VoterPromise in Elections 252..1_000;
+    rule_2_a_leader_by_transfer_waits: TransferWait in Single 364..1_000;
+    rule_2_decisions_need_a_mandate: Mandate in Single 7_709..8_500;
     rule_3_in_sync_acknowledgement: InSyncAcks in Single 0..10;
     rule_3_replies_leave_only_when_released: OnlyReleased in Single 570..1_500;
     rule_4_the_set_by_entries: SetByEntry in Single 0..100;
@@ -106,15 +106,15 @@ missed! {
     rule_8_bootstrap_once: BootstrapOnce in Single 0..10;
     rule_9_hold_on_handover: HoldOnHandover in Single 0..500;
     rule_10_hung_data_plane: Stall in Single 96..1_000;
-    slots_move_between_the_primaries_that_copied_them: MoveInEpochs in Moving 2_379..3_000;
+    slots_move_between_the_primaries_that_copied_them: MoveInEpochs in Moving 2_486..3_000;
     slots_that_change_hands_are_held: MoveHolds in Moving 0..20;
-    what_may_still_count_is_kept: OpenMoves in Moving 0..100;
+    what_may_still_count_is_kept: OpenMoves in Moving 188..400;
     only_a_new_node_replaces_a_member: NewNodesReplace in Changes 0..100;
     a_replica_counts_once_it_is_in_sync: CountInSync in Changes 0..100;
-    automatic_steps_keep_copies: KeepCopies in Changes 39..100;
+    automatic_steps_keep_copies: KeepCopies in Changes 57..150;
     moved_keys_are_stored_first: StoreMoved in Changes 0..100;
     a_firewall_needs_the_verdict_on_pairs: Contact in Firewalls 0..100;
-    a_last_copy_is_set_aside: SetAside in Changes 222..300;
+    a_last_copy_is_set_aside: SetAside in Changes 301..400;
 }
 
 #[test]

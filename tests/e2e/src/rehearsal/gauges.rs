@@ -1,6 +1,5 @@
 //! Threads that sample the memory, the disk, the log, the snapshots and the waits for a processor of each node.
 
-use super::machines::{CLIENT_TIMEOUT, log_in};
 use super::observations::{NODES, NodeUsage, SnapshotSample, now};
 use crate::facts::InfoHa;
 use anyhow::Result;
@@ -8,7 +7,6 @@ use redoubt_tests::TestClient;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
@@ -20,6 +18,8 @@ const INTERVAL: Duration = Duration::from_millis(25);
 const THREADS_INTERVAL: Duration = Duration::from_millis(200);
 /// The time between two requests for a node's INFO.
 const INFO_INTERVAL: Duration = Duration::from_millis(100);
+/// The longest wait for its reply.
+const INFO_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The gauges of one node.
 #[derive(Debug)]
@@ -96,11 +96,11 @@ impl Gauges {
     }
 
     /// Begins to ask a node whether it writes a snapshot. That takes a thread for each node, because a sick one may not answer.
-    pub fn watch_snapshots(&self, node: usize, address: SocketAddr) {
+    pub fn watch_snapshots(&self, node: usize, log_in: impl Fn() -> Result<TestClient> + Send + 'static) {
         let (shared, mut link) = (Arc::downgrade(&self.0), None);
         std::thread::spawn(move || {
             loop {
-                let sample = ask_for_snapshot(&mut link, address).unwrap_or_default();
+                let sample = ask_for_snapshot(&mut link, &log_in).unwrap_or_default();
                 let Some(all) = Weak::upgrade(&shared) else { return };
                 all.lock().expect("sampling does not panic")[node].usage.snapshots.extend(sample);
                 drop(all);
@@ -138,10 +138,13 @@ impl Gauges {
 }
 
 /// Returns a sample if the node writes a snapshot. Connects if there is no `link`, and leaves none after an error.
-fn ask_for_snapshot(link: &mut Option<TestClient>, address: SocketAddr) -> Result<Option<SnapshotSample>> {
-    let mut client = link.take().map_or_else(|| log_in(address), Ok)?;
+fn ask_for_snapshot(
+    link: &mut Option<TestClient>,
+    log_in: impl Fn() -> Result<TestClient>,
+) -> Result<Option<SnapshotSample>> {
+    let mut client = link.take().map_or_else(log_in, Ok)?;
     let asked = now();
-    let info = InfoHa::read(&client.call_within(&["INFO", "memory", "persistence"], CLIENT_TIMEOUT)?)?;
+    let info = InfoHa::read(&client.call_within(&["INFO", "memory", "persistence"], INFO_TIMEOUT)?)?;
     *link = Some(client);
     // The first field covers all snapshots but rewrites.
     let is_running =

@@ -84,7 +84,9 @@ impl Machines {
             disks.push(disk);
         }
         let (gauges, folder, owned_folder) = (Gauges::start(gauges), folder.0.clone(), Some(folder));
-        (0..NODES).for_each(|node| gauges.watch_snapshots(node, nodes[node].address()));
+        for (node, address) in nodes.iter().map(TestNode::address).enumerate() {
+            gauges.watch_snapshots(node, move || log_in(address));
+        }
         Ok(Some(Machines {
             nodes,
             network,

@@ -48,7 +48,7 @@ async fn begin_with(group: HaRaftGroup, ha: redoubt_node::Ha, settings: Vec<(Str
     let end = Instant::now() + PATIENCE;
     for (name, value) in settings {
         let entry = TopologyEntry::Set { name, value: Some(value) }.into();
-        while let Err(error) = crate::driver::propose_through_leader(&group, &ha, &entry).await {
+        while let Err(error) = crate::network::leader::propose_through_leader(&group, &ha, &entry).await {
             if Instant::now() > end {
                 return tracing::warn!(
                     "The new deployment begins with a default instead of this node's setting; CONFIG SET changes it: {error}"

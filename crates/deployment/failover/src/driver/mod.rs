@@ -18,7 +18,6 @@ mod self_test;
 mod watchdog;
 
 pub(crate) use databases::tell_databases;
-pub(crate) use proposals::propose_through_leader;
 
 use crate::FailoverContext;
 use crate::admission::key;

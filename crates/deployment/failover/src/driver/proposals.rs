@@ -1,29 +1,10 @@
 //! Proposes entries to Raft. The controller's go to this node's log, and all others to whichever node leads.
 
 use super::HaDriver;
-use crate::network::peers::HaRaftGroup;
-use redoubt_consensus::{Facts, ProposeError};
-use redoubt_ha::{DeploymentEntry, DeploymentFacts};
-use redoubt_node::Ha;
+use crate::network::leader::{Committed, propose_through_leader};
+use redoubt_consensus::ProposeError;
+use redoubt_ha::DeploymentEntry;
 use tokio::task::JoinHandle;
-
-/// The index of a committed entry, and its outcome.
-pub(crate) type Committed = (u64, <DeploymentFacts as Facts>::Outcome);
-
-/// Proposes an entry through the Raft leader.
-///
-/// # Errors
-/// Returns why there is no outcome. Until the switch to the newest control format, the deployment counts as having no leader.
-pub(crate) async fn propose_through_leader(
-    group: &HaRaftGroup,
-    ha: &Ha,
-    entry: &DeploymentEntry,
-) -> Result<Committed, ProposeError> {
-    if ha.view().facts.awaits_switch() {
-        return Err(ProposeError::NotLeader(None));
-    }
-    group.propose_anywhere(entry).await
-}
 
 /// Runs a proposal. Its outcome is seen when it is applied, and one that is lost is made again.
 fn spawn(proposal: impl Future<Output = Result<Committed, ProposeError>> + Send + 'static) -> JoinHandle<()> {

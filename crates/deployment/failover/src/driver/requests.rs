@@ -1,7 +1,7 @@
 //! Carries out the requests that the rest of the server sends to the driver.
 
-use super::proposals::{Committed, propose_through_leader};
 use super::{HaDriver, ResetReason};
+use crate::network::leader::{Committed, propose_through_leader};
 use crate::network::peers::HaRaftGroup;
 use redoubt_consensus::ProposeError;
 use redoubt_ha::DeploymentEntry;

@@ -7,6 +7,7 @@
 
 pub(crate) mod address;
 pub(crate) mod encryption;
+pub(crate) mod leader;
 pub(crate) mod node_ports;
 pub(crate) mod own_address;
 pub(crate) mod peers;

@@ -62,7 +62,7 @@ const SERVER_FLOORS: &[&[&str]] = &[
 
 /// The library and the executable.
 const PUBLIC: &[&str] = &["redoubt-server", "redoubt-daemon"];
-/// How the description of each other published crate begins (decision 0057).
+/// The first words in the description of each other published crate (decision 0057).
 const PRIVATE: &str = "A private part of redoubt-server, without a stable API. ";
 
 /// Packages a crate must not use, because it holds no clock, no IO and no async code.
