@@ -264,11 +264,19 @@ fn the_shard_that_ran_a_call_answers_for_it_after_its_slot_has_moved() {
     let [source, target, own] = nodes.map(|node| &cluster.nodes[node]);
     let mut worker = own.client();
     worker.send_raw(&encode_lines(&["BLPOP {b}jobs 0", "INCR {b}n", "BLPOP {b}jobs 0"])).unwrap();
-    until("the pop waits", || number(source, "clients", "blocked_clients") == 1);
-    // The push must arrive before the source gives up its link to the paused node.
     let mut pusher = source.client();
-    own.signal("STOP");
-    pusher.run("RPUSH {b}jobs a");
+    // The node loses its first session on purpose, so the pause may find it without one. A busy machine may also delay the push until
+    // the source has given up its link. No pop takes the element then.
+    until("a pop of the paused node takes the element", || {
+        until("the pop waits", || number(source, "clients", "blocked_clients") == 1);
+        own.signal("STOP");
+        pusher.run("RPUSH {b}jobs a");
+        let is_taken = pusher.run("DEL {b}jobs").int() == 0;
+        if !is_taken {
+            own.signal("CONT");
+        }
+        is_taken
+    });
     until("the calls have run", || source.client().line("EXISTS {b}n").int() == 1);
     let line = format!(
         "CLUSTER MIGRATESLOTS SLOTSRANGE 3300 3300 NODE {}",
