@@ -202,3 +202,23 @@ fn no_password_stays_in_the_process_list() {
     let mut backup = program(&["backup", "--from", &url, "backup.rdb"]);
     await_hidden(&ChildGuard::start(backup.current_dir(folder.path())), " backup ");
 }
+
+#[test]
+fn a_saved_password_is_not_readable_by_other_users() {
+    let mut all = TestDeployment::new(1, &[]);
+    let node = &mut all.nodes[0];
+    node.keep_settings();
+    let [configuration, users] = ["redis.conf", "users.acl"].map(|name| node.dir.join(name));
+    for (path, text) in [(&configuration, "aclfile users.acl\n"), (&users, "")] {
+        std::fs::write(path, text).unwrap();
+        std::fs::set_permissions(path, Permissions::from_mode(0o664)).unwrap();
+    }
+    node.start();
+    let mut client = all.nodes[all.wait_ready()].client();
+    client.run_all(&[&format!("CONFIG SET requirepass {MARK}"), "CONFIG REWRITE", "ACL SAVE"]);
+    assert!(std::fs::read_to_string(&configuration).unwrap().contains(MARK));
+    assert_eq!(
+        [configuration, users].map(|path| path.metadata().unwrap().permissions().mode() & 0o777),
+        [0o660; 2]
+    );
+}

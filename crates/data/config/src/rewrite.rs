@@ -7,7 +7,9 @@ use super::table::{self, SETTINGS};
 use super::text::{self, split_words};
 use super::user;
 use super::value::os_reason;
+use std::fs::Permissions;
 use std::io::Write;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 /// Error of CONFIG REWRITE, with the text of the reply.
@@ -148,7 +150,7 @@ fn setting_of(line: &str) -> Option<usize> {
 }
 
 /// Writes a new file beside `path` and renames it there, both made durable. A file that cannot be replaced, because it is mounted by
-/// itself or in a folder that is not ours, is written in place.
+/// itself or in a folder that is not ours, is written in place. Other users lose their rights on the file, because it may get passwords.
 ///
 /// # Errors
 /// The system's reason; then the file is what it was, unless it was written in place.
@@ -178,6 +180,8 @@ fn may_be_written(error: &std::io::Error) -> bool {
 
 fn write_in_place(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
     let mut file = std::fs::OpenOptions::new().write(true).open(path)?;
+    // Only the owner may change the mode.
+    let _ = redoubt_fsync::make_private(path);
     file.write_all(bytes)?;
     file.set_len(bytes.len() as u64)?;
     file.sync_all()
@@ -186,7 +190,7 @@ fn write_in_place(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
 fn write_temporary(temporary: &Path, path: &Path, bytes: &[u8]) -> std::io::Result<()> {
     let mut file = redoubt_fsync::private_file().write(true).create(true).truncate(true).open(temporary)?;
     if let Ok(old) = std::fs::metadata(path) {
-        file.set_permissions(old.permissions())?;
+        file.set_permissions(Permissions::from_mode(old.permissions().mode() & !0o007))?;
     }
     file.write_all(bytes)?;
     file.sync_all()
