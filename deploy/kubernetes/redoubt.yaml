@@ -28,6 +28,7 @@ data:
     # All pods begin the deployment together: any that is missing may have data.
     ha-bootstrap-expect 3
     bind * -::*
+    protected-mode no
     dir /data
     http-port 9121
     http-bind * -::*

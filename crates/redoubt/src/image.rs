@@ -7,12 +7,9 @@ use redoubt_config::Config;
 use redoubt_tools::password::{ALLOW_EMPTY, allows_empty, is_in_image};
 use std::net::IpAddr;
 
-/// Returns the configuration with the image's `protected-mode`. Without the operator's consent that is on, whatever a line says, so
-/// that the server also stays closed if the password is removed later.
-pub(crate) fn with_protection(mut config: Config) -> Config {
-    if is_in_image() && !allows_empty() {
-        config.note("protected-mode", "yes");
-    } else if is_in_image() && !config.is_named("protected-mode") {
+/// Returns the configuration without `protected-mode`, if the operator consents to an open server and no line says otherwise.
+pub(crate) fn with_consent(mut config: Config) -> Config {
+    if is_in_image() && allows_empty() && !config.is_named("protected-mode") {
         config.note("protected-mode", "no");
     }
     config

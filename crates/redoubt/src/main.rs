@@ -124,7 +124,7 @@ fn load(sources: &ConfigSources) -> Result<Config, String> {
     let config = add_variable(config, "REDOUBT_DNS_CACHE", "ha-dns-cache")?;
     let config = add_variable(config, "REDOUBT_IDENTITY", "ha-identity")?;
     password::refuse_empty_variables()?;
-    let config = image::with_protection(password::add(config, password::variable)?);
+    let config = image::with_consent(password::add(config, password::variable)?);
     // A users file or a deployment may have a password for the default user. Then the check has to wait until the server has read them.
     if run::secret_files().users.is_none() && !redoubt_consensus::has_record(&config.values().dir) {
         config.users().iter().try_for_each(|users| image::check_password(&config, users.default_user()))?;

@@ -2,9 +2,7 @@
 {{- define "redoubt.settings" -}}
 {{- $name := include "redoubt.name" . -}}
 bind * -::*
-{{- if not .Values.auth.enabled }}
 protected-mode no
-{{- end }}
 dir /data
 http-port 9121
 http-bind * -::*
