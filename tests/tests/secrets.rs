@@ -196,7 +196,7 @@ fn no_password_stays_in_the_process_list() {
         command.args(["--user", "app", "on", &format!(">{MARK}"), "--port", &port]);
         await_hidden(&ChildGuard::start(&mut command), &format!("--port {port}"));
     }
-    // It never answers, so the tool goes on waiting.
+    // This listener never answers, so the tool goes on waiting.
     let silent = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let url = format!("redis://:{MARK}@{}", silent.local_addr().unwrap());
     let mut backup = program(&["backup", "--from", &url, "backup.rdb"]);

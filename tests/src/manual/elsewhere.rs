@@ -16,7 +16,7 @@ const PROGRAMS: [(&str, Check); 11] = [
     ("kubectl", files),
     // It needs its daemon, and images from elsewhere.
     ("docker", docker),
-    // It only prepares such a command.
+    // A variable for one of these commands.
     ("export", no_files),
     // They change the machine.
     ("apt", no_files),
