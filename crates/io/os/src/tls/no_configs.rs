@@ -36,6 +36,10 @@ impl NoTls {
         ListenerTls { config: None, requires_tls: false }
     }
 
+    pub fn has_refused_files(&self) -> bool {
+        false
+    }
+
     pub fn expire_in(&self, _: i64) -> [Option<i64>; 2] {
         [None; 2]
     }
